@@ -1,5 +1,5 @@
-//! Access to the world outside the process, with one module per neighbour. Adapters have their own options and do not
-//! use `config` or `server`.
+//! Access to the world outside the process, with one module per neighbour. Adapters have their own
+//! options and do not use `config` or `server`.
 
 pub mod clock;
 pub mod http_client;

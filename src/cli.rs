@@ -1,6 +1,8 @@
-//! The program in a person's terminal: runs the command that `command_language` has read, and turns errors into an exit status.
+//! The program in a person's terminal: runs the command that `command_language` has read, and turns
+//! errors into an exit status.
 //!
-//! Each command, or family of commands, has a file. `query` has those that only ask a node, and `client` reaches the node.
+//! Each command, or family of commands, has a file. `query` has those that only ask a node, and
+//! `client` reaches the node.
 
 mod certificates;
 mod chat;
@@ -44,12 +46,22 @@ use tanist_text::render;
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.
 pub fn main() -> ExitStatus {
-    let arguments = match help::program().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches)) {
+    let arguments = match help::program()
+        .try_get_matches()
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+    {
         Ok(arguments) => arguments,
         // clap also reports `--help` and `--version` as errors, but these go to standard output.
         Err(error) if error.use_stderr() && wants_json(std::env::args_os().skip(1)) => {
             let message = error.to_string().trim_end().to_owned();
-            return print_error(&CommandError { status: ExitStatus::Usage, message }.into(), OutputFormat::Json);
+            return print_error(
+                &CommandError {
+                    status: ExitStatus::Usage,
+                    message,
+                }
+                .into(),
+                OutputFormat::Json,
+            );
         }
         Err(error) => error.exit(),
     };
@@ -59,9 +71,18 @@ pub fn main() -> ExitStatus {
         Err(error) => return print_error(&error.into(), output),
     };
     install_ring();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+    {
         Ok(runtime) => runtime,
-        Err(error) => return print_error(&anyhow::Error::new(error).context("cannot start the async runtime"), output),
+        Err(error) => {
+            return print_error(
+                &anyhow::Error::new(error).context("cannot start the async runtime"),
+                output,
+            );
+        }
     };
     let (style, out) = (OutputStyle::for_stdout(output), &mut std::io::stdout());
     let result = runtime.block_on(async {
@@ -70,13 +91,23 @@ pub fn main() -> ExitStatus {
             Command::CreateCertificates { hosts, folder } => {
                 certificates::create(&hosts, &folder, output, &mut std::io::stdout())
             }
-            Command::Completions(shell) => Ok(manual::write_completions(shell, &mut std::io::stdout())),
+            Command::Completions(shell) => {
+                Ok(manual::write_completions(shell, &mut std::io::stdout()))
+            }
             Command::ManPages(folder) => manual::write_man_pages(&folder),
-            Command::Simulate(simulation) => simulate::simulate(simulation, output, &mut std::io::stdout()).await,
+            Command::Simulate(simulation) => {
+                simulate::simulate(simulation, output, &mut std::io::stdout()).await
+            }
             Command::Doctor { kafka, acls } => run_doctor(kafka, acls, output).await,
             Command::PrintConfig(file) => print_config(file.as_deref(), output),
-            Command::ImportConfig { file, secrets, existing } => import::run(&file, &secrets, existing, output),
-            Command::TestAlerts { config, level } => test_alerts::run_test(&load(&config)?, level, output).await,
+            Command::ImportConfig {
+                file,
+                secrets,
+                existing,
+            } => import::run(&file, &secrets, existing, output),
+            Command::TestAlerts { config, level } => {
+                test_alerts::run_test(&load(&config)?, level, output).await
+            }
             Command::Watch(arguments) => watch::run(arguments, output).await,
             Command::Run(config) => node::run(load(&config)?, output).await,
             Command::Init { config, if_needed } => {
@@ -87,12 +118,20 @@ pub fn main() -> ExitStatus {
                 init::init(&settings, output).await
             }
             Command::Rejoin(config) => init::rejoin(&load(&config)?, output).await,
-            Command::Ask { query, target } => run_query(query, find_endpoint(target)?, style, out).await,
-            Command::AskOwnNode { query, servers, properties } => {
-                watch::ask_own_node(query, &servers, properties.as_deref(), style, out).await
+            Command::Ask { query, target } => {
+                run_query(query, find_endpoint(target)?, style, out).await
             }
-            Command::WhatIfInFile { file, question } => style.print(&dry_run::what_if_in(&file, &question)?, out),
-            Command::ReplayInFile { file, question } => style.print(&dry_run::replay_in(&file, &question)?, out),
+            Command::AskOwnNode {
+                query,
+                servers,
+                properties,
+            } => watch::ask_own_node(query, &servers, properties.as_deref(), style, out).await,
+            Command::WhatIfInFile { file, question } => {
+                style.print(&dry_run::what_if_in(&file, &question)?, out)
+            }
+            Command::ReplayInFile { file, question } => {
+                style.print(&dry_run::replay_in(&file, &question)?, out)
+            }
         }
     });
     // A task that hangs on a dead disk must not keep the process alive.
@@ -100,21 +139,39 @@ pub fn main() -> ExitStatus {
     result.unwrap_or_else(|error| print_error(&error, output))
 }
 
-async fn run_doctor(kafka: KafkaSource, acls: bool, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+async fn run_doctor(
+    kafka: KafkaSource,
+    acls: bool,
+    output: OutputFormat,
+) -> anyhow::Result<ExitStatus> {
     // Ctrl+C must not leave the folder with the secrets behind.
     let stopped = node::stop_signal()?;
     let check = async |settings: &Settings, source| {
-        if acls { doctor::print_acls(settings).await } else { doctor::run(settings, source, output).await }
+        if acls {
+            doctor::print_acls(settings).await
+        } else {
+            doctor::run(settings, source, output).await
+        }
     };
     let checked = async {
         match kafka {
             KafkaSource::Settings(file) => {
-                check(&config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile).await
+                check(
+                    &config::load_kafka(&file, std::env::vars_os())?,
+                    ModeSource::SettingsFile,
+                )
+                .await
             }
-            KafkaSource::Servers { servers, properties } => {
-                let named = named_cluster::NamedCluster::from_arguments(servers, properties.as_deref())?;
+            KafkaSource::Servers {
+                servers,
+                properties,
+            } => {
+                let named =
+                    named_cluster::NamedCluster::from_arguments(servers, properties.as_deref())?;
                 let (settings, _secrets) = named.settings()?;
-                Ok(check(&settings, ModeSource::Default).await.map_err(|error| named.reworded(&error))?)
+                Ok(check(&settings, ModeSource::Default)
+                    .await
+                    .map_err(|error| named.reworded(&error))?)
             }
         }
     };
@@ -129,7 +186,9 @@ fn wants_json(arguments: impl Iterator<Item = OsString>) -> bool {
     let mut after_flag = false;
     for argument in arguments {
         if (after_flag && argument == "json")
-            || ["-ojson", "-o=json", "--output=json"].iter().any(|spelling| argument == *spelling)
+            || ["-ojson", "-o=json", "--output=json"]
+                .iter()
+                .any(|spelling| argument == *spelling)
         {
             return true;
         }
@@ -151,7 +210,10 @@ fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
 
 fn error_json(error: &anyhow::Error, status: ExitStatus) -> String {
     let causes: Vec<String> = error.chain().map(ToString::to_string).collect();
-    render::json::line("error", serde_json::json!({ "status": u8::from(status), "causes": causes }))
+    render::json::line(
+        "error",
+        serde_json::json!({ "status": u8::from(status), "causes": causes }),
+    )
 }
 
 fn load(file: &Path) -> anyhow::Result<Settings> {
@@ -167,10 +229,21 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
             Ok(ExitStatus::Yes)
         }
         OutputFormat::Json => {
-            let problems = checked.err().map(|error| error.problems).unwrap_or_default();
+            let problems = checked
+                .err()
+                .map(|error| error.problems)
+                .unwrap_or_default();
             let result = serde_json::json!({ "good": problems.is_empty(), "problems": problems });
-            write!(std::io::stdout(), "{}", render::json::line("config_check", result))?;
-            Ok(if problems.is_empty() { ExitStatus::Yes } else { ExitStatus::Usage })
+            write!(
+                std::io::stdout(),
+                "{}",
+                render::json::line("config_check", result)
+            )?;
+            Ok(if problems.is_empty() {
+                ExitStatus::Yes
+            } else {
+                ExitStatus::Usage
+            })
         }
     }
 }
@@ -188,13 +261,29 @@ fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<Exi
 fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
     let tls = target.tls;
     if let Some(address) = target.server {
-        return Ok(ApiEndpoint { address, tls, others: Vec::new() });
+        return Ok(ApiEndpoint {
+            address,
+            tls,
+            others: Vec::new(),
+        });
     }
-    let settings = target.config.map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
+    let settings = target
+        .config
+        .map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
     // The other nodes answer only people who have a certificate.
-    let others = settings.other_nodes().map(|(_, address)| ApiAddress::Tcp(address.to_string()));
-    let others = if tls.is_some() { others.collect() } else { Vec::new() };
-    Ok(ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls, others })
+    let others = settings
+        .other_nodes()
+        .map(|(_, address)| ApiAddress::Tcp(address.to_string()));
+    let others = if tls.is_some() {
+        others.collect()
+    } else {
+        Vec::new()
+    };
+    Ok(ApiEndpoint {
+        address: ApiAddress::Unix(settings.api.socket.clone()),
+        tls,
+        others,
+    })
 }
 
 #[cfg(test)]
@@ -204,19 +293,30 @@ mod tests {
     #[test]
     fn json_output_is_recognized_in_every_spelling() {
         let is_json = |line: &str| wants_json(line.split(' ').map(OsString::from));
-        let json_lines =
-            ["statu -o json", "-o json statu", "--output json statu", "statu --output=json", "-ojson x", "-o=json x"];
+        let json_lines = [
+            "statu -o json",
+            "-o json statu",
+            "--output json statu",
+            "statu --output=json",
+            "-ojson x",
+            "-o=json x",
+        ];
         assert_eq!(json_lines.map(is_json), [true; 6]);
-        assert_eq!(["statu", "-o table json", "plan show json -o", ""].map(is_json), [false; 4]);
+        assert_eq!(
+            ["statu", "-o table json", "plan show json -o", ""].map(is_json),
+            [false; 4]
+        );
     }
 
     #[test]
     fn error_json_contains_status_and_all_causes() {
-        let cause = CommandError { status: ExitStatus::Unreachable, message: "connection refused".to_owned() };
+        let cause = CommandError {
+            status: ExitStatus::Unreachable,
+            message: "connection refused".to_owned(),
+        };
         let error = anyhow::Error::new(cause).context("cannot ask \"n1\"");
         let line = error_json(&error, ExitStatus::of_error(&error));
-        let expected =
-            r#"{"error":{"causes":["cannot ask \"n1\"","connection refused"],"status":3},"kind":"error","version":1}"#;
+        let expected = r#"{"error":{"causes":["cannot ask \"n1\"","connection refused"],"status":3},"kind":"error","version":1}"#;
         assert_eq!(line, format!("{expected}\n"));
     }
 }

@@ -1,5 +1,6 @@
-//! What commands mean: their arguments, their output and their exit status. The terminal, the chat, the web page and the server
-//! for AI assistants all read commands with this module. It reaches neither a node nor Kafka.
+//! What commands mean: their arguments, their output and their exit status. The terminal, the chat,
+//! the web page and the server for AI assistants all read commands with this module. It reaches
+//! neither a node nor Kafka.
 
 pub mod address;
 pub mod arguments;

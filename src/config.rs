@@ -56,12 +56,19 @@ struct Written {
 type Variable = (OsString, OsString);
 
 /// Reads a settings file and applies the environment variables.
-pub fn load(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
+pub fn load(
+    file: &Path,
+    variables: impl IntoIterator<Item = Variable>,
+) -> Result<Settings, ConfigError> {
     parse(&file.display().to_string(), &read_file(file)?, variables)
 }
 
-/// Like [`load`], but only the settings of Kafka must be there. The other settings have their defaults or examples.
-pub fn load_kafka(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
+/// Like [`load`], but only the settings of Kafka must be there. The other settings have their
+/// defaults or examples.
+pub fn load_kafka(
+    file: &Path,
+    variables: impl IntoIterator<Item = Variable>,
+) -> Result<Settings, ConfigError> {
     parse_kafka(&file.display().to_string(), &read_file(file)?, variables)
 }
 
@@ -74,29 +81,53 @@ pub fn parse_kafka(
     Ok(parse_needed(file, text, variables, |name| name.starts_with("kafka."))?.0)
 }
 
-/// Loads the settings, and tries to read every file that they name. Other commands do without, because not everybody may
-/// read the secrets.
-pub fn check(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<(), ConfigError> {
-    let (mut settings, written) = parse_needed(&file.display().to_string(), &read_file(file)?, variables, |_| true)?;
+/// Loads the settings, and tries to read every file that they name. Other commands do without,
+/// because not everybody may read the secrets.
+pub fn check(
+    file: &Path,
+    variables: impl IntoIterator<Item = Variable>,
+) -> Result<(), ConfigError> {
+    let (mut settings, written) = parse_needed(
+        &file.display().to_string(),
+        &read_file(file)?,
+        variables,
+        |_| true,
+    )?;
     let mut problems = Vec::new();
-    for entry in settings.entries().into_iter().filter(|entry| names_file(&entry.name)) {
-        let Some(path) = entry.value.as_str() else { continue };
+    for entry in settings
+        .entries()
+        .into_iter()
+        .filter(|entry| names_file(&entry.name))
+    {
+        let Some(path) = entry.value.as_str() else {
+            continue;
+        };
         let result = File::open(path).and_then(|mut file| file.read(&mut [0]));
-        if let (Err(error), Some(item)) = (result, written.iter().rfind(|item| item.name == entry.name)) {
+        if let (Err(error), Some(item)) =
+            (result, written.iter().rfind(|item| item.name == entry.name))
+        {
             problems.push(SettingsProblem {
                 location: item.location.clone(),
                 setting: Some(entry.name),
                 // Do not repeat the path. It could be a secret that was written here by mistake.
-                reason: format!("this user cannot read the file ({error}): correct the path or the permissions"),
+                reason: format!(
+                    "this user cannot read the file ({error}): correct the path or the permissions"
+                ),
             });
         }
     }
-    if problems.is_empty() { Ok(()) } else { Err(ConfigError { problems }) }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(ConfigError { problems })
+    }
 }
 
 /// Returns whether the value of this setting is the path of a file that Tanist reads.
 fn names_file(setting: &str) -> bool {
-    ["_file", "tls.ca", "tls.cert", "tls.key"].iter().any(|ending| setting.ends_with(ending))
+    ["_file", "tls.ca", "tls.cert", "tls.key"]
+        .iter()
+        .any(|ending| setting.ends_with(ending))
 }
 
 fn read_file(file: &Path) -> Result<String, ConfigError> {
@@ -104,17 +135,23 @@ fn read_file(file: &Path) -> Result<String, ConfigError> {
         Ok(metadata) if FILE_BYTES_MAX < metadata.len() => {
             Err("too large for a settings file (limit 1 MiB): check the path".to_owned())
         }
-        _ => std::fs::read_to_string(file).map_err(|error| format!("cannot read the settings file: {error}")),
+        _ => std::fs::read_to_string(file)
+            .map_err(|error| format!("cannot read the settings file: {error}")),
     };
     text.map_err(|reason| ConfigError::of_file(file.display().to_string(), reason))
 }
 
 /// Reads settings from text. Errors call the text `file`.
-fn parse(file: &str, text: &str, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
+fn parse(
+    file: &str,
+    text: &str,
+    variables: impl IntoIterator<Item = Variable>,
+) -> Result<Settings, ConfigError> {
     Ok(parse_needed(file, text, variables, |_| true)?.0)
 }
 
-/// Returns valid settings, and where they were written. `is_needed` says which of the required settings must be there.
+/// Returns valid settings, and where they were written. `is_needed` says which of the required
+/// settings must be there.
 fn parse_needed(
     file: &str,
     text: &str,
@@ -125,37 +162,72 @@ fn parse_needed(
     let mut entries = settings.entries();
     let names: Vec<String> = entries.iter().map(|entry| entry.name.clone()).collect();
     let mut written = read_text(file, text, &names)?;
-    written.extend(variables.into_iter().filter_map(|(name, value)| read_variable(&name, &value)));
+    written.extend(
+        variables
+            .into_iter()
+            .filter_map(|(name, value)| read_variable(&name, &value)),
+    );
     let mut problems = Vec::new();
     let mut report = |location: &str, setting: &str, reason: String| {
-        problems.push(SettingsProblem { location: location.to_owned(), setting: Some(setting.to_owned()), reason });
+        problems.push(SettingsProblem {
+            location: location.to_owned(),
+            setting: Some(setting.to_owned()),
+            reason,
+        });
     };
-    for Written { location, name, value } in &written {
+    for Written {
+        location,
+        name,
+        value,
+    } in &written
+    {
         let result = match entries.iter_mut().find(|entry| entry.name == *name) {
             Some(entry) => value.clone().and_then(|value| entry.set(value)),
             None => {
                 let nearest = similar(name, names.iter().map(String::as_str), 1).concat();
-                Err(format!("unknown setting; the most similar one is {nearest}"))
+                Err(format!(
+                    "unknown setting; the most similar one is {nearest}"
+                ))
             }
         };
         if let Err(reason) = result {
             report(location, name, reason);
         }
     }
-    let location_of = |name: &str| written.iter().rfind(|item| item.name == name).map(|item| item.location.as_str());
+    let location_of = |name: &str| {
+        written
+            .iter()
+            .rfind(|item| item.name == name)
+            .map(|item| item.location.as_str())
+    };
     for entry in entries {
-        if entry.presence == Presence::Required && is_needed(&entry.name) && location_of(&entry.name).is_none() {
-            report(file, &entry.name, format!("must be set; example: {}", entry.example));
+        if entry.presence == Presence::Required
+            && is_needed(&entry.name)
+            && location_of(&entry.name).is_none()
+        {
+            report(
+                file,
+                &entry.name,
+                format!("must be set; example: {}", entry.example),
+            );
         }
     }
     if problems.is_empty() {
-        problems.extend(rules::broken_rules(&settings).into_iter().map(|(name, reason)| SettingsProblem {
-            location: location_of(&name).unwrap_or(file).to_owned(),
-            setting: Some(name),
-            reason: reason.to_owned(),
-        }));
+        problems.extend(
+            rules::broken_rules(&settings)
+                .into_iter()
+                .map(|(name, reason)| SettingsProblem {
+                    location: location_of(&name).unwrap_or(file).to_owned(),
+                    setting: Some(name),
+                    reason: reason.to_owned(),
+                }),
+        );
     }
-    if problems.is_empty() { Ok((settings, written)) } else { Err(ConfigError { problems }) }
+    if problems.is_empty() {
+        Ok((settings, written))
+    } else {
+        Err(ConfigError { problems })
+    }
 }
 
 /// Returns the settings in the text, in their order.
@@ -171,7 +243,14 @@ fn read_text(file: &str, text: &str, names: &[String]) -> Result<Vec<Written>, C
     let mut found = Vec::new();
     read_table("", table.get_ref(), names, &mut found);
     found.sort_by_key(|(at, ..)| *at);
-    Ok(found.into_iter().map(|(at, name, value)| Written { location: location(at), name, value }).collect())
+    Ok(found
+        .into_iter()
+        .map(|(at, name, value)| Written {
+            location: location(at),
+            name,
+            value,
+        })
+        .collect())
 }
 
 /// Finds the settings in a table and in the tables below it, each with its position in the text.
@@ -184,41 +263,73 @@ fn read_table(
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());
         match value.get_ref() {
-            DeValue::Table(inner) if !names.contains(&name) => read_table(&format!("{name}."), inner, names, found),
+            DeValue::Table(inner) if !names.contains(&name) => {
+                read_table(&format!("{name}."), inner, names, found)
+            }
             _ => {
                 let json = Json::deserialize(ValueDeserializer::from(value.clone()));
-                found.push((value.span().start, name, json.map_err(|error| error.message().to_owned())));
+                found.push((
+                    value.span().start,
+                    name,
+                    json.map_err(|error| error.message().to_owned()),
+                ));
             }
         }
     }
 }
 
-/// Returns the setting in a variable such as `TANIST__ACT__MODE`. The value is TOML, but a string needs no quotes.
+/// Returns the setting in a variable such as `TANIST__ACT__MODE`. The value is TOML, but a string
+/// needs no quotes.
 fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
     let variable = variable.to_str()?;
-    // Kubernetes also sets variables that begin with `TANIST_`, but none with two underscores in a row.
-    let name = variable.strip_prefix("TANIST_").filter(|_| variable.contains("__"))?;
-    let name = name.trim_start_matches('_').to_lowercase().replace("__", ".");
+    // Kubernetes also sets variables that begin with `TANIST_`, but none with two underscores in a
+    // row.
+    let name = variable
+        .strip_prefix("TANIST_")
+        .filter(|_| variable.contains("__"))?;
+    let name = name
+        .trim_start_matches('_')
+        .to_lowercase()
+        .replace("__", ".");
     let text = value.to_string_lossy();
-    let value = ValueDeserializer::parse(&text).and_then(Json::deserialize).unwrap_or_else(|_| Json::from(&*text));
-    Some(Written { location: format!("environment {variable}"), name, value: Ok(value) })
+    let value = ValueDeserializer::parse(&text)
+        .and_then(Json::deserialize)
+        .unwrap_or_else(|_| Json::from(&*text));
+    Some(Written {
+        location: format!("environment {variable}"),
+        name,
+        value: Ok(value),
+    })
 }
 
 impl ConfigError {
     fn of_file(location: String, reason: String) -> Self {
-        Self { problems: vec![SettingsProblem { location, setting: None, reason }] }
+        Self {
+            problems: vec![SettingsProblem {
+                location,
+                setting: None,
+                reason,
+            }],
+        }
     }
 }
 
 impl std::fmt::Display for SettingsProblem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let setting = self.setting.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+        let setting = self
+            .setting
+            .as_ref()
+            .map(|name| format!("{name}: "))
+            .unwrap_or_default();
         write!(f, "{}: {setting}{}", self.location, self.reason)
     }
 }
 
 fn lines(problems: &[SettingsProblem]) -> String {
-    problems.iter().map(|problem| format!("\n  {problem}")).collect()
+    problems
+        .iter()
+        .map(|problem| format!("\n  {problem}"))
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `tanist demo`: runs two simulated clusters in real time, serves their page, and executes what people click and type.
+//! `tanist demo`: runs two simulated clusters in real time, serves their page, and executes what
+//! people click and type.
 
 mod groups;
 mod nodes;
@@ -32,14 +33,16 @@ use tanist_sim::reviewer::SimulatedReviewer;
 /// How often the simulation catches up with the clock.
 const TICK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// One tick catches up with at most this much real time. On a slow machine, the simulation then runs more slowly. Otherwise,
-/// each tick would take longer than the one before, and the nodes would stop answering.
+/// One tick catches up with at most this much real time. On a slow machine, the simulation then
+/// runs more slowly. Otherwise, each tick would take longer than the one before, and the nodes
+/// would stop answering.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 
 /// Simulated time before the first command, so that Tanist has a leader and knows the cluster.
 const WARM_UP: Duration = Duration::from_secs(12);
 
-/// After somebody has opened the page, the first broker dies, so that they see what Tanist does before they touch anything.
+/// After somebody has opened the page, the first broker dies, so that they see what Tanist does
+/// before they touch anything.
 const EXAMPLE_AFTER: Duration = Duration::from_secs(2);
 
 /// How often the page gets the state of the simulation.
@@ -50,14 +53,15 @@ const ANSWER_TOKENS_MAX: u32 = 4_000;
 
 const QUEUED_COMMANDS_MAX: usize = 16;
 
-/// Runs the demo until `q` or Ctrl+C. Without a terminal, the end of the input does not end it. Returns [`ExitStatus::No`]
-/// if an invariant was violated.
+/// Runs the demo until `q` or Ctrl+C. Without a terminal, the end of the input does not end it.
+/// Returns [`ExitStatus::No`] if an invariant was violated.
 pub(super) async fn run_demo(
     show: DemoArguments,
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    let start_wall_ms = clock::wall_ms().saturating_sub(u64::try_from(WARM_UP.as_millis()).unwrap_or_default());
+    let start_wall_ms =
+        clock::wall_ms().saturating_sub(u64::try_from(WARM_UP.as_millis()).unwrap_or_default());
     let llm = LlmSection {
         url: show.llm_url,
         model: show.llm_model,
@@ -66,7 +70,11 @@ pub(super) async fn run_demo(
         answer_tokens_max: ANSWER_TOKENS_MAX,
         ..LlmSection::default()
     };
-    let reviewer = if llm.url.is_some() { SimulatedReviewer::Real } else { SimulatedReviewer::Off };
+    let reviewer = if llm.url.is_some() {
+        SimulatedReviewer::Real
+    } else {
+        SimulatedReviewer::Off
+    };
     let mut demo = Demo::new(show.seed, start_wall_ms, show.partitions, reviewer);
     let mut page = DemoOutput { output, to };
     page.write_line(&format!(
@@ -79,7 +87,10 @@ pub(super) async fn run_demo(
     page.write_lines(&demo.status())?;
     page.write_line(&format!("Break it in a browser: {}", browser.address))?;
     page.write_lines(&nodes.addresses())?;
-    page.write_line("Type `kill b1` to kill a broker, `heal b1` to start it again, `help` for more, or `q` to quit.")?;
+    page.write_line(
+        "Type `kill b1` to kill a broker, `heal b1` to start it again, `help` for more, or `q` \
+         to quit.",
+    )?;
     if std::io::stdout().is_terminal() {
         open_browser(&browser.address);
     }
@@ -97,7 +108,10 @@ pub(super) async fn run_demo(
             _ = ticks.tick() => browser.commands.try_recv().ok().map(Some),
         };
         let now = clock::now();
-        let passed = now.saturating_duration_since(seen).min(CATCH_UP_MAX).saturating_mul(show.speed);
+        let passed = now
+            .saturating_duration_since(seen)
+            .min(CATCH_UP_MAX)
+            .saturating_mul(show.speed);
         seen = now;
         page.write_lines(&demo.advance(passed))?;
         nodes.exchange(&mut demo).await?;
@@ -122,7 +136,8 @@ pub(super) async fn run_demo(
     match demo.violation() {
         Some(violation) => {
             page.write_line(&format!(
-                "You have found a bug: {violation}. Please report it with the seed {} and your commands.",
+                "You have found a bug: {violation}. Please report it with the seed {} and your \
+                 commands.",
                 show.seed
             ))?;
             Ok(ExitStatus::No)
@@ -143,17 +158,43 @@ struct Browser {
 }
 
 impl Browser {
-    async fn serve(demo: &Demo, nodes: &SimulatedNodes, model: Option<String>) -> anyhow::Result<Self> {
-        let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on 127.0.0.1")?;
+    async fn serve(
+        demo: &Demo,
+        nodes: &SimulatedNodes,
+        model: Option<String>,
+    ) -> anyhow::Result<Self> {
+        let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into())
+            .await
+            .context("cannot listen on 127.0.0.1")?;
         let address = format!("http://{}", http.address()?);
         let (view, seen) = watch::channel(Arc::new(demo.view()));
         let (send, commands) = channel(QUEUED_COMMANDS_MAX);
         let (tell, opened) = watch::channel(false);
-        let page = DemoPage { view: seen, commands: send, opened: Arc::new(tell), nodes: nodes.pages(), model };
-        let no_monitoring = |_| async { Err(PageUnavailable("The nodes have their own pages.".to_owned())) };
+        let page = DemoPage {
+            view: seen,
+            commands: send,
+            opened: Arc::new(tell),
+            nodes: nodes.pages(),
+            model,
+        };
+        let no_monitoring = |_| async {
+            Err(PageUnavailable(
+                "The nodes have their own pages.".to_owned(),
+            ))
+        };
         // The server runs until the process ends.
-        tokio::spawn(http.serve(no_monitoring, router(page, access(People::from(BTreeMap::new())))));
-        Ok(Self { address, view, shown_at: clock::now(), commands, opened, example_at: None })
+        tokio::spawn(http.serve(
+            no_monitoring,
+            router(page, access(People::from(BTreeMap::new()))),
+        ));
+        Ok(Self {
+            address,
+            view,
+            shown_at: clock::now(),
+            commands,
+            opened,
+            example_at: None,
+        })
     }
 
     /// Returns whether the page has been open for long enough to show the first failure.
@@ -173,10 +214,20 @@ impl Browser {
 
 /// Opens the page if there is a desktop. Otherwise, the address in the terminal must do.
 pub(super) fn open_browser(address: &str) {
-    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
-    let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some());
+    let program = if cfg!(target_os = "macos") {
+        "open"
+    } else {
+        "xdg-open"
+    };
     if has_desktop || cfg!(target_os = "macos") {
-        let _ = Command::new(program).arg(address).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let _ = Command::new(program)
+            .arg(address)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
     }
 }
 
@@ -204,7 +255,8 @@ impl DemoOutput<'_> {
     }
 }
 
-/// Reads lines on a separate thread, because reading from a terminal blocks. The thread ends with the process.
+/// Reads lines on a separate thread, because reading from a terminal blocks. The thread ends with
+/// the process.
 fn read_stdin_lines() -> UnboundedReceiver<String> {
     let (send, typed) = unbounded_channel();
     std::thread::spawn(move || {

@@ -1,7 +1,8 @@
-//! The event loop of a node: passes events to the controller and carries out its effects through the ports.
+//! The event loop of a node: passes events to the controller and carries out its effects through
+//! the ports.
 //!
-//! The driver makes no decisions. Slow work runs in separate tasks and returns as an event, so it never blocks the
-//! loop.
+//! The driver makes no decisions. Slow work runs in separate tasks and returns as an event, so it
+//! never blocks the loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::MissedTickBehavior;
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
-use tanist_core::control::event::{CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult};
+use tanist_core::control::event::{
+    CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult,
+};
 use tanist_core::control::planning::{PlanningJob, RequestSender};
 use tanist_core::control::requests::router::{Routed, Router};
 use tanist_core::control::state::State;
@@ -31,7 +34,8 @@ use tanist_model::sent_alert::SentAlerts;
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_text::render::groups::GroupAlerts;
 
-/// How long the language model may take. A small one on a busy machine can need a minute. A late answer is recorded, too.
+/// How long the language model may take. A small one on a busy machine can need a minute. A late
+/// answer is recorded, too.
 pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An operator's request that waits for its answer.
@@ -120,7 +124,8 @@ pub enum StopReason {
     Faulted(String),
     #[error("the Raft log stopped; see the messages above for the reason")]
     LedgerEnded,
-    /// Its plan or review would never end. A restarted node reads back from Kafka what became of a plan.
+    /// Its plan or review would never end. A restarted node reads back from Kafka what became of a
+    /// plan.
     #[error("{0}: start this node again, and report this as a bug")]
     TaskPanicked(String),
 }
@@ -176,10 +181,11 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         self.local_timings = LocalTimings::starting_at((self.now)().at);
         tokio::pin!(stop);
         loop {
-            // The order matters after this loop was delayed. Events of the Raft log come before observations, so that
-            // the controller learns of a new term before it decides again. Ticks come last, because they turn silence
-            // into timeouts: an answer that still waits in the queue must count first. A late tick also worsens this
-            // node's health score, and a node in poor health does not vote.
+            // The order matters after this loop was delayed. Events of the Raft log come before
+            // observations, so that the controller learns of a new term before it decides again.
+            // Ticks come last, because they turn silence into timeouts: an answer that still waits
+            // in the queue must count first. A late tick also worsens this node's health score, and
+            // a node in poor health does not vote.
             tokio::select! {
                 biased;
                 () = &mut stop => return StopReason::Requested,
@@ -221,10 +227,11 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
     }
 
     fn handle_ledger_event(&mut self, event: LedgerEvent) -> Result<(), StopReason> {
-        // The log must stay in order, so its events wait while a large record is decoded. The reports of the other
-        // nodes do not wait, because they soon become too old to count as votes. A change of the role waits too, so the
-        // actuator may not know yet that this node no longer leads. A running step still ends at its time limit, which
-        // is shorter than an election (decision 2).
+        // The log must stay in order, so its events wait while a large record is decoded. The
+        // reports of the other nodes do not wait, because they soon become too old to count as
+        // votes. A change of the role waits too, so the actuator may not know yet that this node no
+        // longer leads. A running step still ends at its time limit, which is shorter than an
+        // election (decision 2).
         if !self.decoding.is_empty() && !matches!(event, LedgerEvent::MessageReceived { .. }) {
             self.delayed.push(event);
             return Ok(());
@@ -237,7 +244,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 self.router.set_role(role);
             }
             LedgerEvent::Committed { index, entry } => match self.controller.large_record(&entry) {
-                Some(decode) => drop(self.decoding.spawn_blocking(move || (index, entry, decode()))),
+                Some(decode) => drop(
+                    self.decoding
+                        .spawn_blocking(move || (index, entry, decode())),
+                ),
                 None => return self.apply_committed(index, entry),
             },
             LedgerEvent::ProposalDropped => self.step(Event::ProposalDropped),
@@ -253,14 +263,20 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     // The receiver lives as long as the process.
                     let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
                 }
-                Err(error) => return Err(StopReason::Faulted(format!("the state at log index {index}: {error}"))),
-            },
-            LedgerEvent::SnapshotWanted { index } => match self.controller.state().encode_snapshot() {
-                Ok(bytes) => self.ports.ledger.save_snapshot(index, bytes),
                 Err(error) => {
-                    tracing::error!(%error, "cannot encode the state; the Raft log grows until this works again");
+                    return Err(StopReason::Faulted(format!(
+                        "the state at log index {index}: {error}"
+                    )));
                 }
             },
+            LedgerEvent::SnapshotWanted { index } => {
+                match self.controller.state().encode_snapshot() {
+                    Ok(bytes) => self.ports.ledger.save_snapshot(index, bytes),
+                    Err(error) => {
+                        tracing::error!(%error, "cannot encode the state; the Raft log grows until this works again");
+                    }
+                }
+            }
             LedgerEvent::MessageReceived { from, message } => {
                 if let Some(routed) = self.router.message(from, message) {
                     self.carry_out(routed);
@@ -276,12 +292,15 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         &mut self,
         decoded: Result<(RaftIndex, Vec<u8>, Option<Record>), JoinError>,
     ) -> Result<(), StopReason> {
-        let (index, entry, record) = decoded.map_err(|error| StopReason::TaskPanicked(error.to_string()))?;
+        let (index, entry, record) =
+            decoded.map_err(|error| StopReason::TaskPanicked(error.to_string()))?;
         if let Some(record) = record {
             self.step(Event::Decoded(Box::new(record)));
         }
         self.apply_committed(index, entry)?;
-        std::mem::take(&mut self.delayed).into_iter().try_for_each(|event| self.handle_ledger_event(event))
+        std::mem::take(&mut self.delayed)
+            .into_iter()
+            .try_for_each(|event| self.handle_ledger_event(event))
     }
 
     fn apply_committed(&mut self, index: RaftIndex, entry: Vec<u8>) -> Result<(), StopReason> {
@@ -309,9 +328,14 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             }
             Routed::AskMonitor { ticket, request } => {
                 let (reply, answer) = oneshot::channel();
-                // If too many requests wait, dropping this one tells the operator that there is no answer.
-                let _ = self.outputs.monitor_requests.try_send(PendingRequest { request, reply });
-                self.monitor_answers.spawn(async move { (ticket, answer.await) });
+                // If too many requests wait, dropping this one tells the operator that there is no
+                // answer.
+                let _ = self
+                    .outputs
+                    .monitor_requests
+                    .try_send(PendingRequest { request, reply });
+                self.monitor_answers
+                    .spawn(async move { (ticket, answer.await) });
             }
             Routed::Send { to, message } => self.ports.ledger.send(to, message),
             // The client may have disconnected.
@@ -361,17 +385,29 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.ledger.send(to, message),
-            // Another node can become the leader while this task runs, and Kafka would carry out the requests of both.
-            // So the actuator checks `term` and `within` before each request (invariant 2). The driver never repeats a
-            // step: if Kafka does not answer, the controller reads the result back (decision 5).
-            Effect::Apply { operation, step, term, within } => {
+            // Another node can become the leader while this task runs, and Kafka would carry out
+            // the requests of both. So the actuator checks `term` and `within` before each request
+            // (invariant 2). The driver never repeats a step: if Kafka does not answer, the
+            // controller reads the result back (decision 5).
+            Effect::Apply {
+                operation,
+                step,
+                term,
+                within,
+            } => {
                 let actuator = Arc::clone(&self.ports.actuator);
                 self.operations.spawn(async move {
                     let result = actuator.apply(&step, term, within).await;
-                    Event::StepFinished { operation, result: StepResult::new(&step, result) }
+                    Event::StepFinished {
+                        operation,
+                        result: StepResult::new(&step, result),
+                    }
                 });
             }
-            Effect::ReadBack { operation, excluded } => {
+            Effect::ReadBack {
+                operation,
+                excluded,
+            } => {
                 let actuator = Arc::clone(&self.ports.actuator);
                 self.operations.spawn(async move {
                     let result = actuator.read_back(&excluded).await;
@@ -379,20 +415,35 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 });
             }
             Effect::TransferLeadership { to } => self.ports.ledger.transfer_leadership(to),
-            Effect::RequestReview { incident, plan, brief } => {
+            Effect::RequestReview {
+                incident,
+                plan,
+                brief,
+            } => {
                 let reviewer = Arc::clone(&self.ports.reviewer);
                 self.operations.spawn(async move {
                     let review = Box::new(reviewer.review(&brief, REVIEW_TIMEOUT).await);
-                    Event::Reviewed { incident, plan, review }
+                    Event::Reviewed {
+                        incident,
+                        plan,
+                        review,
+                    }
                 });
             }
             Effect::Plan(job) => {
                 let sender = job.sender;
-                let planner = if job.is_preview() { &self.outputs.preview_jobs } else { &self.outputs.planning_jobs };
+                let planner = if job.is_preview() {
+                    &self.outputs.preview_jobs
+                } else {
+                    &self.outputs.planning_jobs
+                };
                 if planner.try_send(job).is_err()
                     && let RequestSender::Operator { ticket } = sender
                 {
-                    self.answer(ticket, Box::new(OperatorResponse::Refused(RequestRefusal::Busy)));
+                    self.answer(
+                        ticket,
+                        Box::new(OperatorResponse::Refused(RequestRefusal::Busy)),
+                    );
                 }
             }
             Effect::Answer { ticket, answer } => self.answer(ticket, answer),

@@ -1,14 +1,16 @@
 //! Tanist moves Kafka leadership away from failed brokers and explains every decision.
 //!
-//! This crate is the program: it connects [`tanist_core`] to the world. `ARCHITECTURE.md` describes all crates.
+//! This crate is the program: it connects [`tanist_core`] to the world. `ARCHITECTURE.md` describes
+//! all crates.
 //!
 //! Each module uses only those below it:
 //!
 //! - [`cli`] runs in a person's terminal.
 //! - `demo` runs simulated clusters with their nodes and their page.
 //! - `node` is a running node: its start, its background services and its answers.
-//! - [`server`] is how others reach a node. [`driver`] is the event loop, and carries out the controller's effects through the traits
-//!   in [`ports`]. [`adapters`] implement these traits, with sockets, disks and clocks.
+//! - [`server`] is how others reach a node. [`driver`] is the event loop, and carries out the
+//!   controller's effects through the traits in [`ports`]. [`adapters`] implement these traits,
+//!   with sockets, disks and clocks.
 //! - [`command_language`] says what commands mean, and [`config`] reads the settings.
 
 pub mod adapters;

@@ -1,4 +1,5 @@
-//! The four ports through which the controller reaches Kafka, the other nodes and the language model.
+//! The four ports through which the controller reaches Kafka, the other nodes and the language
+//! model.
 //!
 //! `Probe` only reads and `Actuator` only writes, so `observe` mode needs no special code.
 
@@ -16,7 +17,8 @@ use tanist_model::review::{Review, ReviewBrief};
 
 /// Reads from Kafka and never changes anything.
 ///
-/// Sends each observation as soon as it is known. A broker that hangs must not delay observations of other brokers.
+/// Sends each observation as soon as it is known. A broker that hangs must not delay observations
+/// of other brokers.
 pub trait Probe: Send + Sync {
     /// Sends an extra query outside the normal polling. Does not block.
     fn request(&self, request: ProbeRequest);
@@ -27,21 +29,34 @@ pub trait Probe: Send + Sync {
 
 /// Sends changes to Kafka. No other code does.
 ///
-/// Applying a step twice has the same effect as applying it once. The actuator checks each partition again just before
-/// it sends the request. It leaves out partitions that have changed since, and reports them.
+/// Applying a step twice has the same effect as applying it once. The actuator checks each
+/// partition again just before it sends the request. It leaves out partitions that have changed
+/// since, and reports them.
 pub trait Actuator: Send + Sync {
-    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
-    fn apply(&self, step: &Step, term: Term, within: Duration) -> impl Future<Output = Applied> + Send;
+    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after
+    /// the term has ended.
+    fn apply(
+        &self,
+        step: &Step,
+        term: Term,
+        within: Duration,
+    ) -> impl Future<Output = Applied> + Send;
 
-    /// Reads the topology from two brokers outside `excluded`, to verify a plan. Returns one topology per broker, so
-    /// that a broker with old metadata is noticed. Fewer brokers may answer within the time limit. Such a result comes
-    /// a little later, because the controller repeats the read-back at once.
-    fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> impl Future<Output = ReadBackResult> + Send;
+    /// Reads the topology from two brokers outside `excluded`, to verify a plan. Returns one
+    /// topology per broker, so that a broker with old metadata is noticed. Fewer brokers may answer
+    /// within the time limit. Such a result comes a little later, because the controller repeats
+    /// the read-back at once.
+    fn read_back(
+        &self,
+        excluded: &BTreeSet<BrokerId>,
+    ) -> impl Future<Output = ReadBackResult> + Send;
 }
 
-/// Replicates records through Raft, reports the Raft leader, and carries messages between the nodes.
+/// Replicates records through Raft, reports the Raft leader, and carries messages between the
+/// nodes.
 ///
-/// Returns committed entries in log order, each once. Reports a role before the first entry that is committed under it.
+/// Returns committed entries in log order, each once. Reports a role before the first entry that is
+/// committed under it.
 pub trait Ledger: Send {
     /// Proposes entries in this order. Does not block.
     fn propose(&mut self, entries: Vec<Vec<u8>>);
@@ -49,7 +64,8 @@ pub trait Ledger: Send {
     /// Sends a message to another node. The message may be lost.
     fn send(&mut self, to: NodeId, message: PeerMessage);
 
-    /// Transfers Raft leadership to another node, if this node leads. If the transfer fails, the nodes elect a leader.
+    /// Transfers Raft leadership to another node, if this node leads. If the transfer fails, the
+    /// nodes elect a leader.
     fn transfer_leadership(&mut self, to: NodeId);
 
     /// Stores the state that [`LedgerEvent::SnapshotWanted`] asked for.
@@ -75,8 +91,8 @@ pub enum LedgerEvent {
     },
     /// Call [`Ledger::save_snapshot`] with the state as it is after all earlier events.
     SnapshotWanted {
-        /// The log index of this state. It can be higher than the last committed record, because member changes are
-        /// entries too. A snapshot with a lower index would lack a new member.
+        /// The log index of this state. It can be higher than the last committed record, because
+        /// member changes are entries too. A snapshot with a lower index would lack a new member.
         index: RaftIndex,
     },
     MessageReceived {
@@ -92,5 +108,9 @@ pub enum LedgerEvent {
 /// Asks the language model about a plan.
 pub trait Reviewer: Send + Sync {
     /// Asks once. If there is no answer in time, the review says why.
-    fn review(&self, brief: &ReviewBrief, deadline: Duration) -> impl Future<Output = Review> + Send;
+    fn review(
+        &self,
+        brief: &ReviewBrief,
+        deadline: Duration,
+    ) -> impl Future<Output = Review> + Send;
 }

@@ -1,6 +1,8 @@
-//! How others reach a node: the Unix socket, and the HTTP port with the web page, the API, MCP and the metrics.
+//! How others reach a node: the Unix socket, and the HTTP port with the web page, the API, MCP and
+//! the metrics.
 //!
-//! This module does not know Kafka, disks or the other nodes. `node` passes in a function that answers requests.
+//! This module does not know Kafka, disks or the other nodes. `node` passes in a function that
+//! answers requests.
 
 pub mod access;
 pub mod command_line;

@@ -1,5 +1,5 @@
-//! Runs `tanist demo` as a person would: types commands and reads the output. Also lets a person sign in to a node, and
-//! follows the README.
+//! Runs `tanist demo` as a person would: types commands and reads the output. Also lets a person
+//! sign in to a node, and follows the README.
 #![cfg(test)]
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -43,12 +43,23 @@ impl RunningDemo {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the binary starts");
-        let (input, out) = (child.stdin.take(), child.stdout.take().expect("it is piped"));
+        let (input, out) = (
+            child.stdin.take(),
+            child.stdout.take().expect("it is piped"),
+        );
         let (send, output) = channel();
         std::thread::spawn(move || {
-            BufReader::new(out).lines().map_while(Result::ok).try_for_each(|line| send.send(line))
+            BufReader::new(out)
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| send.send(line))
         });
-        Self { child, input, output, seen: String::new() }
+        Self {
+            child,
+            input,
+            output,
+            seen: String::new(),
+        }
     }
 
     fn type_in(&mut self, line: &str) {
@@ -57,8 +68,10 @@ impl RunningDemo {
 
     fn wait_for(&mut self, wanted: &str) {
         loop {
-            let line =
-                self.output.recv_timeout(LINE_TIMEOUT).unwrap_or_else(|_| panic!("no {wanted:?} after\n{}", self.seen));
+            let line = self
+                .output
+                .recv_timeout(LINE_TIMEOUT)
+                .unwrap_or_else(|_| panic!("no {wanted:?} after\n{}", self.seen));
             self.seen.push_str(&line);
             self.seen.push('\n');
             if line.contains(wanted) {
@@ -71,7 +84,14 @@ impl RunningDemo {
         // It may have ended already.
         let _ = self.input.take().map(|mut input| writeln!(input, "q"));
         self.seen.extend(self.output.iter().map(|line| line + "\n"));
-        (self.child.wait().expect("it ends").code().expect("it exits"), std::mem::take(&mut self.seen))
+        (
+            self.child
+                .wait()
+                .expect("it ends")
+                .code()
+                .expect("it exits"),
+            std::mem::take(&mut self.seen),
+        )
     }
 }
 
@@ -80,7 +100,10 @@ impl Drop for RunningDemo {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             // It may end by itself at this moment.
-            let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM);
+            let _ = kill(
+                Pid::from_raw(self.child.id().cast_signed()),
+                Signal::SIGTERM,
+            );
             let _ = self.child.wait();
         }
     }
@@ -111,42 +134,85 @@ fn person_kills_a_broker_and_sees_the_failover() {
 fn pages_work_in_a_browser() {
     let has_chromium = Command::new("chromium").arg("--version").output().is_ok();
     let Some(python) = python::python().filter(|python| python.exists() && has_chromium) else {
-        return skip::skip("the web page", "Chromium or the Python packages of the tests are missing");
+        return skip::skip(
+            "the web page",
+            "Chromium or the Python packages of the tests are missing",
+        );
     };
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
-    let addresses: Vec<&str> =
-        demo.seen.split_whitespace().filter(|word| word.starts_with("http://")).take(2).collect();
+    let addresses: Vec<&str> = demo
+        .seen
+        .split_whitespace()
+        .filter(|word| word.starts_with("http://"))
+        .take(2)
+        .collect();
     let screenshots = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages");
     std::fs::create_dir_all(&screenshots).expect("can create a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page.py");
-    let output = Command::new(python).arg(script).args(&addresses).arg(screenshots).output().expect("Python starts");
+    let output = Command::new(python)
+        .arg(script)
+        .args(&addresses)
+        .arg(screenshots)
+        .output()
+        .expect("Python starts");
     let (status, seen) = demo.ends();
     assert_eq!(status, 0, "{seen}");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
-/// Schemathesis sends valid and invalid requests, and compares the answers with the description of the API.
+/// Schemathesis sends valid and invalid requests, and compares the answers with the description of
+/// the API.
 #[test]
 fn api_keeps_to_its_description() {
-    let Some(python) = python::python().filter(|python| python.with_file_name("schemathesis").exists()) else {
-        return skip::skip("the HTTP API", "the Python packages of the tests are missing");
+    let Some(python) =
+        python::python().filter(|python| python.with_file_name("schemathesis").exists())
+    else {
+        return skip::skip(
+            "the HTTP API",
+            "the Python packages of the tests are missing",
+        );
     };
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
-    let node = demo.seen.split_whitespace().filter(|word| word.starts_with("http://")).nth(1).expect("an address");
+    let node = demo
+        .seen
+        .split_whitespace()
+        .filter(|word| word.starts_with("http://"))
+        .nth(1)
+        .expect("an address");
     // Many texts have a form that a schema cannot describe, so valid requests may be refused.
     // It keeps notes there.
     let folder = tempfile::tempdir().expect("can create a folder");
     let output = Command::new(python.with_file_name("schemathesis"))
         .current_dir(&folder)
-        .args(["run", &format!("{node}/api/v1/openapi.json"), "--max-examples", "10", "--seed", "1"])
-        .args(["--checks", "all", "--exclude-checks", "positive_data_acceptance"])
+        .args([
+            "run",
+            &format!("{node}/api/v1/openapi.json"),
+            "--max-examples",
+            "10",
+            "--seed",
+            "1",
+        ])
+        .args([
+            "--checks",
+            "all",
+            "--exclude-checks",
+            "positive_data_acceptance",
+        ])
         // The simulated Kafka accepts no real connections, so this answer is always 503.
         .args(["--exclude-path", "/api/v1/checkup"])
         .output()
         .expect("it starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
     let (status, seen) = demo.ends();
     assert_eq!(status, 0, "{seen}");
 }
@@ -155,19 +221,34 @@ fn api_keeps_to_its_description() {
 #[test]
 fn people_sign_in_at_an_identity_provider() {
     let Some(python) = python::python().filter(|python| python.exists()) else {
-        return skip::skip("signing in at an identity provider", "the Python packages of the tests are missing");
+        return skip::skip(
+            "signing in at an identity provider",
+            "the Python packages of the tests are missing",
+        );
     };
     let folder = tempfile::tempdir().expect("can create a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sign_in.py");
-    let output = Command::new(python).arg(script).arg(env!("CARGO_BIN_EXE_tanist")).arg(folder.path()).output();
+    let output = Command::new(python)
+        .arg(script)
+        .arg(env!("CARGO_BIN_EXE_tanist"))
+        .arg(folder.path())
+        .output();
     let output = output.expect("Python starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// Returns an answer with its headers.
 fn fetch(address: &str, path: &str, host: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node listens");
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").expect("it reads");
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+    )
+    .expect("it reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("text");
     answer
@@ -177,10 +258,19 @@ fn fetch(address: &str, path: &str, host: &str) -> String {
 fn simulated_nodes_answer_the_command_line() {
     let mut demo = RunningDemo::start(&["--seed", "2"]);
     demo.wait_for("Type `kill b1`");
-    let server = demo.seen.split_whitespace().find(|word| word.starts_with("unix:")).expect("an address").to_owned();
+    let server = demo
+        .seen
+        .split_whitespace()
+        .find(|word| word.starts_with("unix:"))
+        .expect("an address")
+        .to_owned();
     let ask = |question: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tanist"));
-        let output = command.args(question).args(["--server", &server]).output().expect("the binary starts");
+        let output = command
+            .args(question)
+            .args(["--server", &server])
+            .output()
+            .expect("the binary starts");
         String::from_utf8(output.stdout).expect("text") + &String::from_utf8_lossy(&output.stderr)
     };
     demo.type_in("kill b1");
@@ -203,10 +293,19 @@ fn simulated_nodes_answer_the_command_line() {
     demo.type_in("status");
     demo.wait_for("Tanist is paused");
     // The first address is that of the demo, and the second one that of a node.
-    let mut pages = demo.seen.split_whitespace().filter_map(|word| word.strip_prefix("http://"));
+    let mut pages = demo
+        .seen
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix("http://"));
     let page = pages.nth(1).expect("an address").to_owned();
     let html = fetch(&page, "/", &page);
-    for part in ["<h1", "partitions are served", ">b1</a> again", "tanist.js", "content-security-policy"] {
+    for part in [
+        "<h1",
+        "partitions are served",
+        ">b1</a> again",
+        "tanist.js",
+        "content-security-policy",
+    ] {
         assert!(html.contains(part), "{part:?} is missing in {html}");
     }
     assert!(fetch(&page, "/tanist.css", &page).contains("--tanist"));
@@ -215,19 +314,33 @@ fn simulated_nodes_answer_the_command_line() {
         std::thread::sleep(Duration::from_millis(300));
         fetch(&page, "/metrics", "any.example").contains("tanist_partitions 6")
     };
-    assert!((0..100).any(has_metrics), "{}", fetch(&page, "/metrics", "any.example"));
+    assert!(
+        (0..100).any(has_metrics),
+        "{}",
+        fetch(&page, "/metrics", "any.example")
+    );
     let refused = fetch(&page, "/", "other.example");
-    assert!(refused.starts_with("HTTP/1.1 303") && !refused.contains("b1"), "{refused}");
+    assert!(
+        refused.starts_with("HTTP/1.1 303") && !refused.contains("b1"),
+        "{refused}"
+    );
     let (status, seen) = demo.ends();
     assert_eq!(status, 0, "{seen}");
-    assert!(!Path::new(server.trim_start_matches("unix:")).exists(), "the socket is still there");
+    assert!(
+        !Path::new(server.trim_start_matches("unix:")).exists(),
+        "the socket is still there"
+    );
 }
 
 #[test]
 fn invalid_commands_are_explained() {
     let mut demo = RunningDemo::start(&["--seed", "3"]);
     demo.wait_for("Type `kill b1`");
-    for (line, why) in [("kill b7", "b1 to b4"), ("explode", "type help"), ("heal b1", "has no fault")] {
+    for (line, why) in [
+        ("kill b7", "b1 to b4"),
+        ("explode", "type help"),
+        ("heal b1", "has no fault"),
+    ] {
         demo.type_in(line);
         demo.wait_for(why);
     }
@@ -251,15 +364,21 @@ fn json_output_has_one_object_per_line() {
 async fn demo_asks_the_model_of_its_visitor() {
     let objects = |request: &serde_json::Value| match request.get("tools") {
         Some(_) => mock::streamed(&[serde_json::json!({"content": "Hello from the model."})]),
-        None => mock::said(r#"{"assessment":"b4 would lead.","because":[],"breaks":["R1"],"verdict":"veto"}"#),
+        None => mock::said(
+            r#"{"assessment":"b4 would lead.","because":[],"breaks":["R1"],"verdict":"veto"}"#,
+        ),
     };
     let model = mock::Mock::start(objects).await;
     let mut demo = RunningDemo::start(&["--llm-url", &model.base_url, "--llm-model", "scripted"]);
     demo.wait_for("Type `kill b1`");
     demo.type_in("kill b2");
     demo.wait_for("the failover of b2 has broken a house rule");
-    let word =
-        |prefix: &str| demo.seen.split_whitespace().find_map(|word| word.strip_prefix(prefix)).expect("an address");
+    let word = |prefix: &str| {
+        demo.seen
+            .split_whitespace()
+            .find_map(|word| word.strip_prefix(prefix))
+            .expect("an address")
+    };
     // The page follows the simulation a moment later.
     let page = || fetch(word("http://"), "/", word("http://"));
     let shows_review = |_| {
@@ -268,8 +387,14 @@ async fn demo_asks_the_model_of_its_visitor() {
     };
     assert!((0..600).any(shows_review), "{}", page());
     let script = format!("echo hello | \"$0\" chat --server unix:{}", word("unix:"));
-    let chat = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_tanist")]).output().expect("sh starts");
-    assert!(String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."), "{chat:?}");
+    let chat = Command::new("sh")
+        .args(["-c", &script, env!("CARGO_BIN_EXE_tanist")])
+        .output()
+        .expect("sh starts");
+    assert!(
+        String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."),
+        "{chat:?}"
+    );
 }
 
 /// Returns the commands in the README, each with the lines of its output that the README shows.
@@ -278,42 +403,65 @@ fn readme_commands() -> Vec<(String, Vec<&'static str>)> {
     for (number, part) in include_str!("../README.md").split("```").enumerate() {
         if number % 2 == 0 {
             let in_backticks = part.split('`').skip(1).step_by(2);
-            let inline = in_backticks.filter(|code| code.starts_with("tanist ") || code.starts_with("make "));
+            let inline = in_backticks
+                .filter(|code| code.starts_with("tanist ") || code.starts_with("make "));
             commands.extend(inline.map(|command| (command.replace('\n', " "), Vec::new())));
         }
         for line in part.strip_prefix("console\n").unwrap_or_default().lines() {
             match line.strip_prefix("$ ") {
-                Some(command) => commands.push((command.replace("cargo run --", "tanist"), Vec::new())),
-                None => commands.last_mut().expect("output follows a command").1.push(line),
+                Some(command) => {
+                    commands.push((command.replace("cargo run --", "tanist"), Vec::new()))
+                }
+                None => commands
+                    .last_mut()
+                    .expect("output follows a command")
+                    .1
+                    .push(line),
             }
         }
     }
     commands
 }
 
-/// Runs each command of the README that needs no cluster. The demo answers those for a node. Of the others, only the
-/// arguments are checked.
+/// Runs each command of the README that needs no cluster. The demo answers those for a node. Of the
+/// others, only the arguments are checked.
 #[test]
 fn commands_of_the_readme_work() {
     let mut demo = RunningDemo::start(&[]);
     demo.wait_for("Type `kill b1`");
-    let server = demo.seen.split_whitespace().find(|word| word.starts_with("unix:")).expect("an address").to_owned();
+    let server = demo
+        .seen
+        .split_whitespace()
+        .find(|word| word.starts_with("unix:"))
+        .expect("an address")
+        .to_owned();
     demo.type_in("kill b1");
     demo.wait_for("outcome");
     let folder = tempfile::tempdir().expect("can create a folder");
     let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("simulations");
-    std::os::unix::fs::symlink(scenarios, folder.path().join("simulations")).expect("can create a link");
+    std::os::unix::fs::symlink(scenarios, folder.path().join("simulations"))
+        .expect("can create a link");
     let commands = readme_commands();
     assert!(20 < commands.len(), "{commands:?}");
     for (command, shown) in commands {
         let words: Vec<&str> = command.split_whitespace().collect();
         let more = match words[..] {
             ["make", target, ..] => {
-                assert!(include_str!("../Makefile").contains(&format!("\n{target}:")), "{command}");
+                assert!(
+                    include_str!("../Makefile").contains(&format!("\n{target}:")),
+                    "{command}"
+                );
                 continue;
             }
-            ["tanist", "simulate" | "config", _, ..] | ["tanist", "node", "certificates", ..] => String::new(),
-            ["tanist", "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions" | "replay", ..] => {
+            ["tanist", "simulate" | "config", _, ..] | ["tanist", "node", "certificates", ..] => {
+                String::new()
+            }
+            [
+                "tanist",
+                "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions"
+                | "replay",
+                ..,
+            ] => {
                 format!("--server {server}")
             }
             ["tanist", ..] => "--help".to_owned(),
@@ -321,15 +469,25 @@ fn commands_of_the_readme_work() {
         };
         let script = format!("tanist() {{ \"$0\" \"$@\" {more}; }}; {command}");
         let mut shell = Command::new("sh");
-        let output =
-            shell.args(["-c", &script, env!("CARGO_BIN_EXE_tanist")]).current_dir(&folder).output().expect("sh starts");
+        let output = shell
+            .args(["-c", &script, env!("CARGO_BIN_EXE_tanist")])
+            .current_dir(&folder)
+            .output()
+            .expect("sh starts");
         let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{command}: {printed}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{command}: {printed}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         // The output of the other commands comes from a real cluster.
         if more.is_empty() {
             let mut lines = printed.lines();
             for line in shown.iter().filter(|line| **line != "...") {
-                assert!(lines.any(|printed| printed == *line), "{command} does not print {line:?}:\n{printed}");
+                assert!(
+                    lines.any(|printed| printed == *line),
+                    "{command} does not print {line:?}:\n{printed}"
+                );
             }
         }
     }

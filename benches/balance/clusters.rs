@@ -65,7 +65,15 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
     let mut numbers = Numbers(seed);
     let broker = |id: u64| {
         let rack = Some(Rack(format!("r{:02}", id % spec.racks)));
-        (broker_id(id), BrokerCapacity { rack, disk_bytes: None, usable: true, may_lead: true })
+        (
+            broker_id(id),
+            BrokerCapacity {
+                rack,
+                disk_bytes: None,
+                usable: true,
+                may_lead: true,
+            },
+        )
     };
     let brokers: BTreeMap<BrokerId, BrokerCapacity> = (0..spec.brokers).map(broker).collect();
     let mut partitions: Vec<PlacedPartition> = Vec::new();
@@ -78,7 +86,10 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
         for (number, _) in (0..).zip(0..=numbers.below(64)) {
             let bytes_in_per_sec = traffic * numbers.factor(spec.traffic) / 10;
             partitions.push(PlacedPartition {
-                id: PartitionId { topic: TopicId(topic.to_be_bytes()), number },
+                id: PartitionId {
+                    topic: TopicId(topic.to_be_bytes()),
+                    number,
+                },
                 replicas: replicas(spec, partitions.len(), &mut numbers),
                 bytes: bytes_in_per_sec * retention_seconds,
                 bytes_in_per_sec,
@@ -88,11 +99,16 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
         }
     }
     partitions.truncate(spec.partitions);
-    BalanceInput { brokers, partitions }
+    BalanceInput {
+        brokers,
+        partitions,
+    }
 }
 
 fn replicas(spec: &ClusterSpec, created: usize, numbers: &mut Numbers) -> Vec<BrokerId> {
-    let progress = u64::try_from(1000 * created / spec.partitions).unwrap_or(1000).min(1000);
+    let progress = u64::try_from(1000 * created / spec.partitions)
+        .unwrap_or(1000)
+        .min(1000);
     let existing = match spec.layout {
         Layout::Random | Layout::Uneven => spec.brokers,
         Layout::Grown => (spec.brokers * (1000 + progress) / 2000).max(spec.racks),
@@ -102,7 +118,10 @@ fn replicas(spec: &ClusterSpec, created: usize, numbers: &mut Numbers) -> Vec<Br
         let any = numbers.below(existing);
         let is_uneven = matches!(spec.layout, Layout::Uneven) && numbers.below(8) == 0;
         let id = if is_uneven { any / 16 * 16 } else { any };
-        if chosen.iter().all(|other| other % spec.racks != id % spec.racks) {
+        if chosen
+            .iter()
+            .all(|other| other % spec.racks != id % spec.racks)
+        {
             chosen.push(id);
         }
     }

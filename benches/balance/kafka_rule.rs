@@ -1,9 +1,11 @@
-//! The placement rule of `kafka-reassign-partitions --generate`: round robin over the racks, whatever the load.
+//! The placement rule of `kafka-reassign-partitions --generate`: round robin over the racks,
+//! whatever the load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_core::decide::balance::{
-    Balance, BalanceInput, BalanceLimits, GoalProgress, PlacedPartition, ReplicaMove, balance_leaders,
+    Balance, BalanceInput, BalanceLimits, GoalProgress, PlacedPartition, ReplicaMove,
+    balance_leaders,
 };
 use tanist_model::ids::{BrokerId, Rack, TopicId};
 
@@ -17,19 +19,38 @@ pub(super) fn place(cluster: &BalanceInput) -> Balance {
     let mut placed = cluster.clone();
     for partition in &mut placed.partitions {
         let mut start = || usize::try_from(numbers.below(brokers.len() as u64)).unwrap_or(0);
-        let (first, shift) = *starts.entry(partition.id.topic).or_insert_with(|| (start(), start()));
+        let (first, shift) = *starts
+            .entry(partition.id.topic)
+            .or_insert_with(|| (start(), start()));
         let number = usize::try_from(partition.id.number).unwrap_or(0);
         partition.replicas = replicas(&brokers, number, first, shift, partition.replicas.len());
     }
     let score = |cluster: &BalanceInput| balance_leaders(cluster, &BalanceLimits::default()).goals;
     let goals = score(cluster).into_iter().zip(score(&placed));
-    let goals = goals.map(|(old, new)| GoalProgress { after_percent: new.before_percent, ..old }).collect();
-    let changes = cluster.partitions.iter().zip(&placed.partitions).filter(|(old, new)| old.replicas != new.replicas);
-    Balance { moves: changes.map(|(old, new)| change(old, new)).collect(), goals, oversized: Vec::new() }
+    let goals = goals
+        .map(|(old, new)| GoalProgress {
+            after_percent: new.before_percent,
+            ..old
+        })
+        .collect();
+    let changes = cluster
+        .partitions
+        .iter()
+        .zip(&placed.partitions)
+        .filter(|(old, new)| old.replicas != new.replicas);
+    Balance {
+        moves: changes.map(|(old, new)| change(old, new)).collect(),
+        goals,
+        oversized: Vec::new(),
+    }
 }
 
 fn change(old: &PlacedPartition, new: &PlacedPartition) -> ReplicaMove {
-    let copies = new.replicas.iter().filter(|broker| !old.replicas.contains(broker)).map(|_| old.bytes);
+    let copies = new
+        .replicas
+        .iter()
+        .filter(|broker| !old.replicas.contains(broker))
+        .map(|_| old.bytes);
     ReplicaMove {
         partition: old.id,
         old: old.replicas.clone(),
@@ -49,7 +70,10 @@ fn alternate_racks(cluster: &BalanceInput) -> Vec<(BrokerId, Option<Rack>)> {
         *position += 1;
     }
     sorted.sort_unstable();
-    sorted.into_iter().map(|(_, rack, id)| (id, rack.clone())).collect()
+    sorted
+        .into_iter()
+        .map(|(_, rack, id)| (id, rack.clone()))
+        .collect()
 }
 
 /// Follows `AdminUtils.assignReplicasToBrokersRackAware`.
@@ -60,11 +84,16 @@ fn replicas(
     shift: usize,
     replication_factor: usize,
 ) -> Vec<BrokerId> {
-    let racks = brokers.iter().map(|(_, rack)| rack).collect::<BTreeSet<_>>().len();
+    let racks = brokers
+        .iter()
+        .map(|(_, rack)| rack)
+        .collect::<BTreeSet<_>>()
+        .len();
     let first = (number + start) % brokers.len();
     // Each round over all brokers uses other followers.
     let shift = (shift + number / brokers.len()) * racks;
-    let others = (0..).map(|step| (first + 1 + (shift + step) % (brokers.len() - 1)) % brokers.len());
+    let others =
+        (0..).map(|step| (first + 1 + (shift + step) % (brokers.len() - 1)) % brokers.len());
     let mut chosen: Vec<&(BrokerId, Option<Rack>)> = brokers.get(first).into_iter().collect();
     for broker in others.filter_map(|position| brokers.get(position)) {
         if replication_factor <= chosen.len() {

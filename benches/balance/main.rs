@@ -1,7 +1,9 @@
-//! Measures how well and how fast the optimiser balances generated clusters, and writes the table in BENCHMARKS.md.
+//! Measures how well and how fast the optimiser balances generated clusters, and writes the table
+//! in BENCHMARKS.md.
 //!
-//! The table compares it with the placement rule of `kafka-reassign-partitions --generate`. It contains CPU times, so
-//! that a busy machine does not change the result: for the search, and for the whole plan from the readings of a node.
+//! The table compares it with the placement rule of `kafka-reassign-partitions --generate`. It
+//! contains CPU times, so that a busy machine does not change the result: for the search, and for
+//! the whole plan from the readings of a node.
 
 mod clusters;
 mod kafka_rule;
@@ -33,14 +35,30 @@ const REPLICAS_MIN: u32 = 3;
 
 /// The sizes in the middle are those that Cruise Control publishes for its tests.
 const CLUSTERS: [(&str, ClusterSpec); 6] = [
-    ("heavy-tailed traffic, some brokers have too many partitions", large(Layout::Uneven)),
-    ("heavy-tailed traffic, half of the brokers were added later", large(Layout::Grown)),
-    ("uniform traffic, random placement", medium(Traffic::Uniform)),
-    ("linear traffic, random placement", medium(Traffic::Linear)),
-    ("exponential traffic, random placement", medium(Traffic::Exponential)),
+    (
+        "heavy-tailed traffic, some brokers have too many partitions",
+        large(Layout::Uneven),
+    ),
     (
         "heavy-tailed traffic, half of the brokers were added later",
-        ClusterSpec { brokers: 12, partitions: 1000, ..large(Layout::Grown) },
+        large(Layout::Grown),
+    ),
+    (
+        "uniform traffic, random placement",
+        medium(Traffic::Uniform),
+    ),
+    ("linear traffic, random placement", medium(Traffic::Linear)),
+    (
+        "exponential traffic, random placement",
+        medium(Traffic::Exponential),
+    ),
+    (
+        "heavy-tailed traffic, half of the brokers were added later",
+        ClusterSpec {
+            brokers: 12,
+            partitions: 1000,
+            ..large(Layout::Grown)
+        },
     ),
 ];
 
@@ -57,12 +75,20 @@ const fn large(layout: Layout) -> ClusterSpec {
 
 const fn medium(traffic: Traffic) -> ClusterSpec {
     let layout = Layout::Random;
-    ClusterSpec { brokers: 40, racks: 10, partitions: 16_667, replication_factor: 3, traffic, layout }
+    ClusterSpec {
+        brokers: 40,
+        racks: 10,
+        partitions: 16_667,
+        replication_factor: 3,
+        traffic,
+        layout,
+    }
 }
 
 fn main() -> anyhow::Result<()> {
     let mut rows = String::from(
-        "| cluster | placement | bytes in | bytes out | disk | leaders | changed partitions | copied | CPU time of the search | and of the whole plan |\n\
+        "| cluster | placement | bytes in | bytes out | disk | leaders | changed partitions | \
+         copied | CPU time of the search | and of the whole plan |\n\
          | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n",
     );
     let limits = BalanceLimits::default();
@@ -72,40 +98,103 @@ fn main() -> anyhow::Result<()> {
         let (replicas, replicas_time) = measure(|| balance_replicas(&cluster, &limits))?;
         let known = readings(&cluster);
         let plan = |what| {
-            let request = ChangeRequest::Balance { what, bytes_max: None };
+            let request = ChangeRequest::Balance {
+                what,
+                bytes_max: None,
+            };
             match measure(|| {
-                plan_change(&request, &known, &BTreeMap::new(), &PlannedWork::default(), &Policy::default())
+                plan_change(
+                    &request,
+                    &known,
+                    &BTreeMap::new(),
+                    &PlannedWork::default(),
+                    &Policy::default(),
+                )
             })? {
                 (Ok(_) | Err(ChangeRefusal::NothingToChange), time) => Ok(time),
-                (Err(why), _) => bail!("Tanist refuses to balance the cluster with {name}: {why:?}"),
+                (Err(why), _) => {
+                    bail!("Tanist refuses to balance the cluster with {name}: {why:?}")
+                }
             }
         };
-        let (leaders_plan, replicas_plan) = (plan(BalanceGoal::Leaders)?, plan(BalanceGoal::Replicas)?);
-        let (advice, advice_time) =
-            measure(|| advise(&known, &BTreeMap::new(), &PlannedWork::default(), &Policy::default(), REPLICAS_MIN))?;
-        ensure!(advice.is_ok(), "there is no advice for the cluster with {name}: {advice:?}");
-        let name = format!("{} brokers, {} partitions, {name}", spec.brokers, spec.partitions);
-        writeln!(rows, "| {name} | before | {} | | | | |", percents(&leaders, false))?;
-        row(&mut rows, "leaders balanced", &cluster, &leaders, Some((leaders_time, leaders_plan)))?;
-        row(&mut rows, "replicas balanced", &cluster, &replicas, Some((replicas_time, replicas_plan)))?;
-        row(&mut rows, "`--generate`", &cluster, &kafka_rule::place(&cluster), None)?;
-        writeln!(rows, "| | `tanist advise` | | | | | | | | {} ms |", advice_time.as_millis())?;
+        let (leaders_plan, replicas_plan) =
+            (plan(BalanceGoal::Leaders)?, plan(BalanceGoal::Replicas)?);
+        let (advice, advice_time) = measure(|| {
+            advise(
+                &known,
+                &BTreeMap::new(),
+                &PlannedWork::default(),
+                &Policy::default(),
+                REPLICAS_MIN,
+            )
+        })?;
+        ensure!(
+            advice.is_ok(),
+            "there is no advice for the cluster with {name}: {advice:?}"
+        );
+        let name = format!(
+            "{} brokers, {} partitions, {name}",
+            spec.brokers, spec.partitions
+        );
+        writeln!(
+            rows,
+            "| {name} | before | {} | | | | |",
+            percents(&leaders, false)
+        )?;
+        row(
+            &mut rows,
+            "leaders balanced",
+            &cluster,
+            &leaders,
+            Some((leaders_time, leaders_plan)),
+        )?;
+        row(
+            &mut rows,
+            "replicas balanced",
+            &cluster,
+            &replicas,
+            Some((replicas_time, replicas_plan)),
+        )?;
+        row(
+            &mut rows,
+            "`--generate`",
+            &cluster,
+            &kafka_rule::place(&cluster),
+            None,
+        )?;
+        writeln!(
+            rows,
+            "| | `tanist advise` | | | | | | | | {} ms |",
+            advice_time.as_millis()
+        )?;
     }
     print!("{rows}");
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
-    let old = fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let parts = old.split_once(BEGIN_MARKER).and_then(|(before, rest)| Some((before, rest.split_once(END_MARKER)?.1)));
+    let old =
+        fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
+    let parts = old
+        .split_once(BEGIN_MARKER)
+        .and_then(|(before, rest)| Some((before, rest.split_once(END_MARKER)?.1)));
     let (before, after) = parts.with_context(|| {
-        format!("{} has no place for the table: add a line {BEGIN_MARKER:?} and a line {END_MARKER:?}", page.display())
+        format!(
+            "{} has no place for the table: add a line {BEGIN_MARKER:?} and a line {END_MARKER:?}",
+            page.display()
+        )
     })?;
-    fs::write(&page, format!("{before}{BEGIN_MARKER}\n\n{rows}{END_MARKER}{after}"))
-        .with_context(|| format!("cannot write {}", page.display()))
+    fs::write(
+        &page,
+        format!("{before}{BEGIN_MARKER}\n\n{rows}{END_MARKER}{after}"),
+    )
+    .with_context(|| format!("cannot write {}", page.display()))
 }
 
 fn measure<T>(run: impl Fn() -> T) -> anyhow::Result<(T, Duration)> {
     let start = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?;
     let result = run();
-    Ok((result, Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)? - start)))
+    Ok((
+        result,
+        Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)? - start),
+    ))
 }
 
 fn row(
@@ -118,12 +207,18 @@ fn row(
     let size = |partition: &PlacedPartition| {
         u128::from(partition.bytes) * u128::try_from(partition.replicas.len()).unwrap_or(u128::MAX)
     };
-    let permille = u128::from(balance.copied_bytes()) * 1000 / cluster.partitions.iter().map(size).sum::<u128>().max(1);
+    let permille = u128::from(balance.copied_bytes()) * 1000
+        / cluster.partitions.iter().map(size).sum::<u128>().max(1);
     let (percents, changed) = (percents(balance, true), balance.moves.len());
     let copied = format!("{}.{} %", permille / 10, permille % 10);
-    let text = |(search, plan): (Duration, Duration)| format!(" {} ms | {} ms", search.as_millis(), plan.as_millis());
+    let text = |(search, plan): (Duration, Duration)| {
+        format!(" {} ms | {} ms", search.as_millis(), plan.as_millis())
+    };
     let times = times.map_or(" |".to_owned(), text);
-    writeln!(rows, "| | {placement} | {percents} | {changed} | {copied} |{times} |")?;
+    writeln!(
+        rows,
+        "| | {placement} | {percents} | {changed} | {copied} |{times} |"
+    )?;
     Ok(())
 }
 
@@ -132,7 +227,14 @@ fn percents(balance: &Balance, after: bool) -> String {
     let of_goal = |goal: Goal| {
         let found = balance.goals.iter().find(|progress| progress.goal == goal);
         found.map_or(String::new(), |found| {
-            format!("{} %", if after { found.after_percent } else { found.before_percent })
+            format!(
+                "{} %",
+                if after {
+                    found.after_percent
+                } else {
+                    found.before_percent
+                }
+            )
         })
     };
     Goal::ALL.map(of_goal).join(" | ")

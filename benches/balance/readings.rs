@@ -14,7 +14,13 @@ const SECOND: Timestamp = Timestamp(1_000_000);
 
 pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
     let broker = |(id, capacity): (&BrokerId, &BrokerCapacity)| {
-        (*id, Registration { state: BrokerState::Active, rack: capacity.rack.clone() })
+        (
+            *id,
+            Registration {
+                state: BrokerState::Active,
+                rack: capacity.rack.clone(),
+            },
+        )
     };
     let partitions = cluster.partitions.iter().map(|source| {
         let partition = Partition {
@@ -27,28 +33,54 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
         };
         (source.id, partition)
     });
-    let topic = |id: &PartitionId| (id.topic, Topic { name: id.topic.to_string(), internal: false, min_isr: Some(1) });
+    let topic = |id: &PartitionId| {
+        (
+            id.topic,
+            Topic {
+                name: id.topic.to_string(),
+                internal: false,
+                min_isr: Some(1),
+            },
+        )
+    };
     let topology = Topology {
         brokers: cluster.brokers.iter().map(broker).collect(),
         partitions: partitions.collect(),
-        topics: cluster.partitions.iter().map(|source| topic(&source.id)).collect(),
+        topics: cluster
+            .partitions
+            .iter()
+            .map(|source| topic(&source.id))
+            .collect(),
         ..Topology::default()
     };
     let mut readings = Readings::default();
     let mut note = |fact| readings.note(&Observation { at: SECOND, fact });
-    note(Fact::Topology(TopologyReading { topology: Arc::new(topology), sources: [].into(), sent_at: SECOND }));
+    note(Fact::Topology(TopologyReading {
+        topology: Arc::new(topology),
+        sources: [].into(),
+        sent_at: SECOND,
+    }));
     // The second reading shows how fast the replicas grow.
     for second in [1, 2] {
         let mut replica_bytes: BTreeMap<BrokerId, BTreeMap<PartitionId, u64>> = BTreeMap::new();
         for one in &cluster.partitions {
             for broker in &one.replicas {
                 let bytes = one.bytes + second * one.bytes_in_per_sec;
-                replica_bytes.entry(*broker).or_default().insert(one.id, bytes);
+                replica_bytes
+                    .entry(*broker)
+                    .or_default()
+                    .insert(one.id, bytes);
             }
         }
         for (broker, replica_bytes) in replica_bytes {
             let (sent_at, dirs) = (Timestamp(second * SECOND.0), Vec::new());
-            note(Fact::LogDirs(LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs: BTreeMap::new() }));
+            note(Fact::LogDirs(LogDirsReading {
+                broker,
+                sent_at,
+                dirs,
+                replica_bytes,
+                replica_dirs: BTreeMap::new(),
+            }));
         }
     }
     readings

@@ -1,10 +1,12 @@
-//! Measures how long a decision takes: one broker dies, and one core turns reports and readings into a checked plan.
+//! Measures how long a decision takes: one broker dies, and one core turns reports and readings
+//! into a checked plan.
 //!
-//! The goal is 20 ms for 10,000 partitions with three replicas, and linear growth up to 200,000. There are nine
-//! brokers. In the normal case, the dead broker leads a ninth of the partitions. In the two worst cases it leads all of
-//! them.
+//! The goal is 20 ms for 10,000 partitions with three replicas, and linear growth up to 200,000.
+//! There are nine brokers. In the normal case, the dead broker leads a ninth of the partitions. In
+//! the two worst cases it leads all of them.
 //!
-//! The benchmark measures the CPU time of its thread, so that a busy machine does not change the result.
+//! The benchmark measures the CPU time of its thread, so that a busy machine does not change the
+//! result.
 
 mod table;
 mod trends;
@@ -20,11 +22,12 @@ use tanist_core::decide::evaluate::evaluate;
 use tanist_core::decide::policy::Policy;
 use tanist_core::decide::tracker::BrokerTracker;
 use tanist_model::ids::{
-    BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, TopicId,
+    BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId,
+    TopicId,
 };
 use tanist_model::observation::{
-    BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading, QuorumReading,
-    Reachability, Report, TopologyReading,
+    BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading,
+    QuorumReading, Reachability, Report, TopologyReading,
 };
 use tanist_model::record::Inaction;
 use tanist_model::ruling::GuardRuling;
@@ -45,14 +48,26 @@ enum ReplicaLayout {
 
 const LAYOUTS: [(&str, ReplicaLayout); 3] = [
     ("leads a ninth", ReplicaLayout::EvenLeaders),
-    ("leads all, different replica lists", ReplicaLayout::LeadsAllRotated),
-    ("leads all, same replica lists", ReplicaLayout::LeadsAllSameOrder),
+    (
+        "leads all, different replica lists",
+        ReplicaLayout::LeadsAllRotated,
+    ),
+    (
+        "leads all, same replica lists",
+        ReplicaLayout::LeadsAllSameOrder,
+    ),
 ];
 
 fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
     let mut topology = Topology::default();
     for broker in 1..=BROKERS {
-        topology.brokers.insert(BrokerId(broker), Registration { rack: None, state: BrokerState::Active });
+        topology.brokers.insert(
+            BrokerId(broker),
+            Registration {
+                rack: None,
+                state: BrokerState::Active,
+            },
+        );
     }
     for number in 0..partitions {
         // Each topic has 50 partitions. Broker 1 is the dead one.
@@ -61,7 +76,9 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
         let topic = TopicId(bytes);
         let others = BROKERS - 1;
         let replicas = match layout {
-            ReplicaLayout::EvenLeaders => [number, number + 1, number + 2].map(|broker| 1 + broker % BROKERS),
+            ReplicaLayout::EvenLeaders => {
+                [number, number + 1, number + 2].map(|broker| 1 + broker % BROKERS)
+            }
             ReplicaLayout::LeadsAllRotated => [1, 2 + number % others, 2 + (number + 1) % others],
             ReplicaLayout::LeadsAllSameOrder => [1, 2, 3],
         };
@@ -69,10 +86,24 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
         let replicas = replicas.map(BrokerId).to_vec();
         let isr = replicas.iter().copied().collect();
         let name = format!("t{}", number / 50);
-        topology.topics.entry(topic).or_insert(Topic { name, internal: false, min_isr: Some(2) });
-        let id = PartitionId { topic, number: number % 50 };
+        topology.topics.entry(topic).or_insert(Topic {
+            name,
+            internal: false,
+            min_isr: Some(2),
+        });
+        let id = PartitionId {
+            topic,
+            number: number % 50,
+        };
         let leader_epoch = LeaderEpoch(number % 7);
-        let partition = Partition { leader, leader_epoch, replicas, isr, elr: BTreeSet::new(), reassigning: false };
+        let partition = Partition {
+            leader,
+            leader_epoch,
+            replicas,
+            isr,
+            elr: BTreeSet::new(),
+            reassigning: false,
+        };
         topology.partitions.insert(id, partition);
     }
     topology
@@ -80,18 +111,38 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
 
 /// Returns a tracker that knows the topology and all log end offsets.
 fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
-    let mut tracker = BrokerTracker::new(NodeId(1), policy, Listener("CLIENTS".into()), BTreeSet::new());
+    let mut tracker = BrokerTracker::new(
+        NodeId(1),
+        policy,
+        Listener("CLIENTS".into()),
+        BTreeSet::new(),
+    );
     let sent_at = NOW.minus(Duration::from_millis(50));
-    let reading = TopologyReading { topology: Arc::clone(topology), sources: [].into(), sent_at };
+    let reading = TopologyReading {
+        topology: Arc::clone(topology),
+        sources: [].into(),
+        sent_at,
+    };
     let mut note = |fact| {
         let _ = tracker.note(&Observation { at: NOW, fact });
     };
     note(Fact::Topology(reading));
     for broker in topology.brokers.keys() {
-        let held = topology.partitions.iter().filter(|(_, partition)| partition.replicas.contains(broker));
-        let end = |partition: &Partition| LogEnd { offset: Offset(1000), leader_epoch: Some(partition.leader_epoch) };
+        let held = topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.replicas.contains(broker));
+        let end = |partition: &Partition| LogEnd {
+            offset: Offset(1000),
+            leader_epoch: Some(partition.leader_epoch),
+        };
         let log_ends = held.map(|(id, partition)| (*id, end(partition))).collect();
-        note(Fact::Offsets(OffsetsReading { broker: *broker, sent_at, log_ends, high_watermarks: BTreeMap::new() }));
+        note(Fact::Offsets(OffsetsReading {
+            broker: *broker,
+            sent_at,
+            log_ends,
+            high_watermarks: BTreeMap::new(),
+        }));
     }
     note(Fact::Quorum(QuorumReading {
         sent_at,
@@ -99,7 +150,11 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         controller_epoch: ControllerEpoch(1),
         high_watermark: Offset(9),
         controller_log_end: Offset(9),
-        log_ends: topology.brokers.keys().map(|broker| (*broker, Offset(9))).collect(),
+        log_ends: topology
+            .brokers
+            .keys()
+            .map(|broker| (*broker, Offset(9)))
+            .collect(),
         voters: BTreeMap::new(),
     }));
     tracker
@@ -113,7 +168,11 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         healthy_for: None,
         is_catching_up: false,
         listener: Listener("CLIENTS".into()),
-        reachability: if Some(broker) == dead { Reachability::Refused } else { Reachability::Reachable },
+        reachability: if Some(broker) == dead {
+            Reachability::Refused
+        } else {
+            Reachability::Reachable
+        },
         unchanged_for: Duration::from_millis(60),
         last_success_sent_ago: Some(Duration::from_millis(200)),
         silent_for: Some(Duration::from_millis(200)),
@@ -130,14 +189,22 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         long_pauses: 0,
         slow_answers: None,
     };
-    let brokers = (1..=count).map(|broker| (BrokerId(broker), observation(broker))).collect();
-    Report { local_health: 0, reaches_controller: true, brokers, no_vote_on: BTreeSet::new() }
+    let brokers = (1..=count)
+        .map(|broker| (BrokerId(broker), observation(broker)))
+        .collect();
+    Report {
+        local_health: 0,
+        reaches_controller: true,
+        brokers,
+        no_vote_on: BTreeSet::new(),
+    }
 }
 
 /// Returns the snapshot in which all nodes have this report.
 fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapshot {
     let voters: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
-    let reports: BTreeMap<NodeId, (Timestamp, &Report)> = voters.iter().map(|node| (*node, (NOW, report))).collect();
+    let reports: BTreeMap<NodeId, (Timestamp, &Report)> =
+        voters.iter().map(|node| (*node, (NOW, report))).collect();
     let constraints = ActiveConstraints::default();
     let inputs = SnapshotInputs {
         now: NOW,
@@ -153,16 +220,24 @@ fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapsh
 
 /// Makes a decision from the tracker's data. Returns the reason if Tanist would not act.
 fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
-    let mut proposals = evaluate(&snapshot(tracker, &report(BROKERS, Some(1)), policy), policy);
+    let mut proposals = evaluate(
+        &snapshot(tracker, &report(BROKERS, Some(1)), policy),
+        policy,
+    );
     assert_eq!(proposals.len(), 1, "there must be one finding");
     let proposal = proposals.remove(0);
-    assert!(proposal.remedy.inaction().is_some() || proposal.remedy.ruling() == Some(&GuardRuling::Allowed));
+    assert!(
+        proposal.remedy.inaction().is_some()
+            || proposal.remedy.ruling() == Some(&GuardRuling::Allowed)
+    );
     proposal.remedy.inaction()
 }
 
 /// Returns the CPU time that this thread has used.
 fn cpu_time() -> anyhow::Result<Duration> {
-    Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?))
+    Ok(Duration::from(clock_gettime(
+        ClockId::CLOCK_THREAD_CPUTIME_ID,
+    )?))
 }
 
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];

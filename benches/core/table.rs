@@ -1,4 +1,5 @@
-//! Writes the table about decisions in BENCHMARKS.md: the time per partition for four cluster sizes.
+//! Writes the table about decisions in BENCHMARKS.md: the time per partition for four cluster
+//! sizes.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -30,10 +31,15 @@ struct TableCell {
 /// Measures all cells, stores them in `benches/results/core.ndjson` and updates the table.
 pub(super) fn write() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let policy = Policy { mode: Mode::Auto, ..Policy::default() };
+    let policy = Policy {
+        mode: Mode::Auto,
+        ..Policy::default()
+    };
     let (mut lines, mut rows) = (String::new(), header());
     for (layout_name, layout) in LAYOUTS {
-        let measured = PARTITION_COUNTS.iter().map(|count| measure(layout_name, layout, *count, &policy));
+        let measured = PARTITION_COUNTS
+            .iter()
+            .map(|count| measure(layout_name, layout, *count, &policy));
         let cells: Vec<TableCell> = measured.collect::<anyhow::Result<_>>()?;
         for cell in &cells {
             writeln!(lines, "{}", serde_json::to_string(cell)?)?;
@@ -74,7 +80,10 @@ fn measure(
 }
 
 fn header() -> String {
-    let sizes: String = PARTITION_COUNTS.iter().map(|size| format!(" {},000 partitions |", size / 1000)).collect();
+    let sizes: String = PARTITION_COUNTS
+        .iter()
+        .map(|size| format!(" {},000 partitions |", size / 1000))
+        .collect();
     format!(
         "| the dead broker |{sizes} time for each partition, 200,000 : 10,000 |\n| --- |{} --- |\n",
         " --- |".repeat(PARTITION_COUNTS.len())
@@ -84,23 +93,42 @@ fn header() -> String {
 fn row(layout_name: &str, cells: &[TableCell]) -> String {
     let cell = |cell: &TableCell| {
         let tenths = cell.median_us / 100;
-        format!(" {}.{} ms, {} ns each |", tenths / 10, tenths % 10, cell.median_ns_per_partition)
+        format!(
+            " {}.{} ms, {} ns each |",
+            tenths / 10,
+            tenths % 10,
+            cell.median_ns_per_partition
+        )
     };
     let ns_per_partition = || cells.iter().map(|cell| cell.median_ns_per_partition);
-    let growth = 100 * ns_per_partition().next_back().unwrap_or(0) / ns_per_partition().next().unwrap_or(1).max(1);
+    let growth = 100 * ns_per_partition().next_back().unwrap_or(0)
+        / ns_per_partition().next().unwrap_or(1).max(1);
     let cells: String = cells.iter().map(cell).collect();
-    format!("| {layout_name} |{cells} {}.{:02} x |\n", growth / 100, growth % 100)
+    format!(
+        "| {layout_name} |{cells} {}.{:02} x |\n",
+        growth / 100,
+        growth % 100
+    )
 }
 
 /// Prints a table, and writes it between the markers with this name in BENCHMARKS.md.
 pub(super) fn replace_table(name: &str, rows: &str) -> anyhow::Result<()> {
     print!("{rows}");
-    let (begin, end) = (format!("<!-- {name}: written by make bench -->"), format!("<!-- end of {name} -->"));
+    let (begin, end) = (
+        format!("<!-- {name}: written by make bench -->"),
+        format!("<!-- end of {name} -->"),
+    );
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
-    let old = fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let around = old.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
+    let old =
+        fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
+    let around = old
+        .split_once(&begin)
+        .and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
     let (before, after) = around.with_context(|| {
-        format!("{} has no place for the table: add a line {begin:?} and a line {end:?}", page.display())
+        format!(
+            "{} has no place for the table: add a line {begin:?} and a line {end:?}",
+            page.display()
+        )
     })?;
     fs::write(&page, format!("{before}{begin}\n\n{rows}{end}{after}"))
         .with_context(|| format!("cannot write {}", page.display()))

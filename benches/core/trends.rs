@@ -20,7 +20,13 @@ fn group(number: u32) -> GroupView {
     GroupView {
         name: format!("group-{number}"),
         state: GroupState::Stable,
-        progress: Progress { lag: Lag { records: 1, ..Lag::default() }, ..Progress::default() },
+        progress: Progress {
+            lag: Lag {
+                records: 1,
+                ..Lag::default()
+            },
+            ..Progress::default()
+        },
         diagnosis: None,
         has_stopped: false,
         retention: None,
@@ -37,7 +43,9 @@ fn group(number: u32) -> GroupView {
 /// Call this first. Later, the process uses memory again that it has freed.
 pub(super) fn write() -> anyhow::Result<()> {
     let groups: Vec<GroupView> = (0..GROUPS).map(group).collect();
-    let traffic = (0..TOPICS).map(|number| (TopicId(number.to_be_bytes()), Some(1))).collect();
+    let traffic = (0..TOPICS)
+        .map(|number| (TopicId(number.to_be_bytes()), Some(1)))
+        .collect();
     let (mut trends, before) = (Trends::default(), memory_mb("VmRSS:")?);
     for wall_ms in (0..).take(POINTS).map(|step| step * STEP_MS) {
         trends.note_groups(&groups, wall_ms);
@@ -45,6 +53,10 @@ pub(super) fn write() -> anyhow::Result<()> {
     }
     let more = memory_mb("VmRSS:")?.saturating_sub(before);
     black_box(trends);
-    let heading = "| groups | topics with traffic | more memory after an hour |\n| ---: | ---: | ---: |";
-    replace_table("trends", &format!("{heading}\n| {GROUPS} | {TOPICS} | {more} MB |\n"))
+    let heading =
+        "| groups | topics with traffic | more memory after an hour |\n| ---: | ---: | ---: |";
+    replace_table(
+        "trends",
+        &format!("{heading}\n| {GROUPS} | {TOPICS} | {more} MB |\n"),
+    )
 }

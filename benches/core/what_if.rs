@@ -1,4 +1,5 @@
-//! Writes the table about dry runs in BENCHMARKS.md: 200 brokers in three racks, and 200,000 partitions.
+//! Writes the table about dry runs in BENCHMARKS.md: 200 brokers in three racks, and 200,000
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,7 +14,9 @@ use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::tracker::BrokerTracker;
 use tanist_core::decide::what_if::{ClusterSnapshot, answer};
 use tanist_model::ids::{BrokerId, Offset, Rack};
-use tanist_model::observation::{Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading};
+use tanist_model::observation::{
+    Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
+};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::dry_run::{ActionSummary, WhatIf};
 use tanist_model::topology::{BrokerState, Registration, Topology};
@@ -27,9 +30,13 @@ const PARTITIONS: i32 = 200_000;
 /// Each partition has one replica in each rack, and nearly every one has a list of its own.
 fn large_topology() -> Topology {
     let mut topology = topology(PARTITIONS, ReplicaLayout::EvenLeaders);
-    let registration =
-        |id: i32| Registration { rack: Some(Rack(format!("r{}", (id - 1) % 3))), state: BrokerState::Active };
-    topology.brokers = (1..=BROKERS).map(|id| (BrokerId(id), registration(id))).collect();
+    let registration = |id: i32| Registration {
+        rack: Some(Rack(format!("r{}", (id - 1) % 3))),
+        state: BrokerState::Active,
+    };
+    topology.brokers = (1..=BROKERS)
+        .map(|id| (BrokerId(id), registration(id)))
+        .collect();
     for (number, partition) in (0..).zip(topology.partitions.values_mut()) {
         let in_rack = |place: i32| {
             let rack = (number + place) % 3;
@@ -37,13 +44,16 @@ fn large_topology() -> Topology {
             BrokerId(1 + rack + 3 * ((number / 3 + place * (number / 199)) % brokers_in_rack))
         };
         partition.replicas = (0..3).map(in_rack).collect();
-        (partition.leader, partition.isr) =
-            (partition.replicas.first().copied(), partition.replicas.iter().copied().collect());
+        (partition.leader, partition.isr) = (
+            partition.replicas.first().copied(),
+            partition.replicas.iter().copied().collect(),
+        );
     }
     topology
 }
 
-/// Adds two readings of each broker's log ends and log directory, between which every replica has grown.
+/// Adds two readings of each broker's log ends and log directory, between which every replica has
+/// grown.
 fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
     for (broker, hosted) in topology.partitions_by_broker(&BTreeSet::new()) {
         for (seconds_later, size) in [(5, 2_000), (40, 900_000)] {
@@ -53,11 +63,27 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
                 leader_epoch: topology.partitions.get(id).map(|it| it.leader_epoch),
             };
             let log_ends = hosted.iter().map(|id| (*id, end(id))).collect();
-            let dirs = vec![LogDirState { path: String::new(), offline: false, volume_bytes: None, cordoned: None }];
+            let dirs = vec![LogDirState {
+                path: String::new(),
+                offline: false,
+                volume_bytes: None,
+                cordoned: None,
+            }];
             let replica_bytes = hosted.iter().map(|id| (*id, size * 1000)).collect();
             let facts = [
-                Fact::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks: BTreeMap::new() }),
-                Fact::LogDirs(LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs: BTreeMap::new() }),
+                Fact::Offsets(OffsetsReading {
+                    broker,
+                    sent_at,
+                    log_ends,
+                    high_watermarks: BTreeMap::new(),
+                }),
+                Fact::LogDirs(LogDirsReading {
+                    broker,
+                    sent_at,
+                    dirs,
+                    replica_bytes,
+                    replica_dirs: BTreeMap::new(),
+                }),
             ];
             for fact in facts {
                 let _ = tracker.note(&Observation { at: NOW, fact });
@@ -69,39 +95,78 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
 /// Reads a line of `/proc/self/status`, in MB.
 pub(super) fn memory_mb(name: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let kb = status.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    let kb = status.lines().find_map(|line| {
+        line.strip_prefix(name)?
+            .trim()
+            .strip_suffix(" kB")?
+            .parse::<u64>()
+            .ok()
+    });
     Ok(kb.with_context(|| format!("Linux does not report {name}"))? / 1000)
 }
 
 pub(super) fn write() -> anyhow::Result<()> {
-    let policy = Policy { mode: Mode::Auto, ..Policy::default() };
+    let policy = Policy {
+        mode: Mode::Auto,
+        ..Policy::default()
+    };
     let topology = Arc::new(large_topology());
     let mut tracker = tracker(&topology, &policy);
     add_traffic(&mut tracker, &topology);
     let take = || {
         let snapshot = snapshot(&tracker, &report(BROKERS, None), &policy);
-        ClusterSnapshot::new(snapshot, FreshFailures::of([], tracker.readings()), tracker.readings(), &policy, 0)
+        ClusterSnapshot::new(
+            snapshot,
+            FreshFailures::of([], tracker.readings()),
+            tracker.readings(),
+            &policy,
+            0,
+        )
     };
-    let (cluster, mut rows) =
-        (take(), "| | CPU time | peak memory of the process |\n| --- | ---: | ---: |\n".to_owned());
+    let (cluster, mut rows) = (
+        take(),
+        "| | CPU time | peak memory of the process |\n| --- | ---: | ---: |\n".to_owned(),
+    );
     let mut measure = |name: &str, work: &dyn Fn() -> anyhow::Result<()>| -> anyhow::Result<()> {
         // This resets the peak.
         fs::write("/proc/self/clear_refs", "5")?;
         let start = cpu_time()?;
         work()?;
         let took = cpu_time()?.saturating_sub(start);
-        Ok(writeln!(rows, "| {name} | {:.3} s | {} MB |", took.as_secs_f32(), memory_mb("VmHWM:")?)?)
+        Ok(writeln!(
+            rows,
+            "| {name} | {:.3} s | {} MB |",
+            took.as_secs_f32(),
+            memory_mb("VmHWM:")?
+        )?)
     };
     let what_if = |failed: &[&str]| -> anyhow::Result<()> {
-        let failed = failed.iter().map(|target| target.parse()).collect::<Result<_, _>>()?;
-        match answer(&cluster, &WhatIf { failed, ..WhatIf::default() }, |_, _| ()) {
+        let failed = failed
+            .iter()
+            .map(|target| target.parse())
+            .collect::<Result<_, _>>()?;
+        match answer(
+            &cluster,
+            &WhatIf {
+                failed,
+                ..WhatIf::default()
+            },
+            |_, _| (),
+        ) {
             OperatorResponse::WhatIf(view) => {
                 assert_eq!(view.reaction(), Some(&ActionSummary::Acts));
                 assert!(
-                    view.decisions.iter().all(|decision| decision.left_in_isr.is_empty()),
+                    view.decisions
+                        .iter()
+                        .all(|decision| decision.left_in_isr.is_empty()),
                     "a failover is not fast"
                 );
-                assert!(view.brokers.iter().all(|broker| Some(0) < broker.now.bytes_in_per_s), "a broker is idle");
+                assert!(
+                    view.brokers
+                        .iter()
+                        .all(|broker| Some(0) < broker.now.bytes_in_per_s),
+                    "a broker is idle"
+                );
             }
             other => assert!(matches!(other, OperatorResponse::SingleFailures(_))),
         }
@@ -112,7 +177,9 @@ pub(super) fn write() -> anyhow::Result<()> {
         Ok(())
     })?;
     measure("`whatif b7`", &|| what_if(&["b7"]))?;
-    measure("`whatif rack:r1`, with 67 brokers", &|| what_if(&["rack:r1"]))?;
+    measure("`whatif rack:r1`, with 67 brokers", &|| {
+        what_if(&["rack:r1"])
+    })?;
     measure("`whatif --all`", &|| what_if(&[]))?;
     measure("`snapshot`", &|| {
         black_box(cluster.to_text()?);

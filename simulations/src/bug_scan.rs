@@ -1,6 +1,8 @@
-//! Finds out which check detects each injected bug, where, and whether another check would have detected it too.
+//! Finds out which check detects each injected bug, where, and whether another check would have
+//! detected it too.
 //!
-//! The result is the page `docs/injected-bugs.md`. `tests/logic/injected_bugs.rs` reads it and plays every row again.
+//! The result is the page `docs/injected-bugs.md`. `tests/logic/injected_bugs.rs` reads it and
+//! plays every row again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -53,24 +55,36 @@ pub struct BugScan {
 }
 
 impl BugScan {
-    /// Returns where a bug is detected. Prefers the scenario of the last scan, then a scenario in which only one check
-    /// detects it, then any scenario, then a seed.
+    /// Returns where a bug is detected. Prefers the scenario of the last scan, then a scenario in
+    /// which only one check detects it, then any scenario, then a seed.
     pub fn detect(&self, injected: InjectedBug) -> Option<DetectedBug> {
-        let known = self.previous.iter().find(|row| row.bug == injected).map(|row| row.reproducer.clone());
+        let known = self
+            .previous
+            .iter()
+            .find(|row| row.bug == injected)
+            .map(|row| row.reproducer.clone());
         let known = known.filter(|reproducer| matches!(reproducer, Reproducer::Scenario(_)));
         let mut best = known.and_then(|reproducer| self.detect_in(injected, reproducer));
         if best.is_none() {
             for name in self.scenarios.keys() {
                 let found = self.detect_in(injected, Reproducer::Scenario(name.clone()));
-                let alone = found.as_ref().is_some_and(|(_, _, alone)| *alone == Uniqueness::Unique);
+                let alone = found
+                    .as_ref()
+                    .is_some_and(|(_, _, alone)| *alone == Uniqueness::Unique);
                 best = if alone { found } else { best.or(found) };
                 if alone {
                     break;
                 }
             }
         }
-        let random = (1..=self.seeds)
-            .find_map(|seed| Some((seed, self.play(injected, &Reproducer::Seed(seed), None)?.invariant.to_owned())));
+        let random = (1..=self.seeds).find_map(|seed| {
+            Some((
+                seed,
+                self.play(injected, &Reproducer::Seed(seed), None)?
+                    .invariant
+                    .to_owned(),
+            ))
+        });
         let (number, reproducer, alone) = match (best, &random) {
             (Some(best), _) => best,
             (None, Some((seed, number))) => {
@@ -80,10 +94,20 @@ impl BugScan {
             }
             (None, None) => return None,
         };
-        Some(DetectedBug { bug: injected, invariant: number, reproducer, uniqueness: alone, first_random_seed: random })
+        Some(DetectedBug {
+            bug: injected,
+            invariant: number,
+            reproducer,
+            uniqueness: alone,
+            first_random_seed: random,
+        })
     }
 
-    fn detect_in(&self, bug: InjectedBug, reproducer: Reproducer) -> Option<(String, Reproducer, Uniqueness)> {
+    fn detect_in(
+        &self,
+        bug: InjectedBug,
+        reproducer: Reproducer,
+    ) -> Option<(String, Reproducer, Uniqueness)> {
         let found = self.play(bug, &reproducer, None)?;
         // A violation that also occurs without the bug proves nothing.
         if self.play_without_bug(bug, &reproducer).is_some() {
@@ -94,15 +118,25 @@ impl BugScan {
     }
 
     fn uniqueness(&self, bug: InjectedBug, reproducer: &Reproducer, number: &str) -> Uniqueness {
-        if self.play(bug, reproducer, Some(number)).is_none() { Uniqueness::Unique } else { Uniqueness::Redundant }
+        if self.play(bug, reproducer, Some(number)).is_none() {
+            Uniqueness::Unique
+        } else {
+            Uniqueness::Redundant
+        }
     }
 
     /// Plays a scenario or seed with a bug, without the check `muted`, and returns the violation.
-    pub fn play(&self, bug: InjectedBug, reproducer: &Reproducer, muted: Option<&str>) -> Option<Violation> {
+    pub fn play(
+        &self,
+        bug: InjectedBug,
+        reproducer: &Reproducer,
+        muted: Option<&str>,
+    ) -> Option<Violation> {
         self.play_with_settings_for(bug, bug, reproducer, muted)
     }
 
-    /// Plays a scenario or seed with the settings for a bug but without the bug itself, and returns the violation.
+    /// Plays a scenario or seed with the settings for a bug but without the bug itself, and returns
+    /// the violation.
     pub fn play_without_bug(&self, bug: InjectedBug, reproducer: &Reproducer) -> Option<Violation> {
         self.play_with_settings_for(bug, InjectedBug::None, reproducer, None)
     }
@@ -118,7 +152,13 @@ impl BugScan {
             Reproducer::Scenario(name) => commands_of(self.scenarios.get(name)?).ok()?,
             Reproducer::Seed(seed) => {
                 let (seed, span) = (*seed, self.span);
-                let plan = RandomWorld { seed, span, brokers: BROKERS, partitions: PARTITIONS, bug: injected };
+                let plan = RandomWorld {
+                    seed,
+                    span,
+                    brokers: BROKERS,
+                    partitions: PARTITIONS,
+                    bug: injected,
+                };
                 plan.commands(&plan.episodes())
             }
         };
@@ -126,7 +166,10 @@ impl BugScan {
         muted.into_iter().for_each(|number| player.mute(number));
         for mut command in commands {
             if let Command::World(setting) = &mut command {
-                **setting = WorldSettings { bug: injected, ..settings_for((**setting).clone(), stage) };
+                **setting = WorldSettings {
+                    bug: injected,
+                    ..settings_for((**setting).clone(), stage)
+                };
             }
             let _ = player.run(&command);
             if player.violation().is_some() {
@@ -137,29 +180,49 @@ impl BugScan {
     }
 }
 
-/// Changes the settings so that the bug can show: some bugs need observe mode, approvals or a reviewer.
+/// Changes the settings so that the bug can show: some bugs need observe mode, approvals or a
+/// reviewer.
 fn settings_for(setting: WorldSettings, bug: InjectedBug) -> WorldSettings {
-    let advised = |reviewer| if setting.reviewer == SimulatedReviewer::Off { reviewer } else { setting.reviewer };
+    let advised = |reviewer| {
+        if setting.reviewer == SimulatedReviewer::Off {
+            reviewer
+        } else {
+            setting.reviewer
+        }
+    };
     match bug {
-        InjectedBug::ObserveModeActs => WorldSettings { mode: Mode::Observe, ..setting },
-        InjectedBug::SkipsApproval => WorldSettings { mode: Mode::Approve, ..setting },
-        InjectedBug::MissingReviewApproves => {
-            WorldSettings { reviewer: advised(SimulatedReviewer::AnswersGarbage), ..setting }
-        }
-        InjectedBug::TopicNamesInPrompts => {
-            WorldSettings { reviewer: advised(SimulatedReviewer::Approves), rules: false, ..setting }
-        }
+        InjectedBug::ObserveModeActs => WorldSettings {
+            mode: Mode::Observe,
+            ..setting
+        },
+        InjectedBug::SkipsApproval => WorldSettings {
+            mode: Mode::Approve,
+            ..setting
+        },
+        InjectedBug::MissingReviewApproves => WorldSettings {
+            reviewer: advised(SimulatedReviewer::AnswersGarbage),
+            ..setting
+        },
+        InjectedBug::TopicNamesInPrompts => WorldSettings {
+            reviewer: advised(SimulatedReviewer::Approves),
+            rules: false,
+            ..setting
+        },
         _ => setting,
     }
 }
 
 pub fn render_page(rows: &[DetectedBug]) -> String {
     let mut text = String::from(
-        "# Injected bugs: which check finds which bug\n\n\
-         `make injected-bugs` writes this page; do not edit it. `tests/logic/injected_bugs.rs` plays every row again, with and without the bug. \
-         An injected bug proves that a check works: the simulation runs with the bug, and the check must report it. Each invariant has at \
-         least one bug that only its own check detects.\n\n\
-         | injected bug | what it does | detected by | in | only by this check | first random seed |\n\
+        "# Injected bugs: which check finds which bug\n\
+         \n\
+         `make injected-bugs` writes this page; do not edit it. `tests/logic/injected_bugs.rs` \
+         plays every row again, with and without the bug. An injected bug proves that a check \
+         works: the simulation runs with the bug, and the check must report it. Each invariant \
+         has at least one bug that only its own check detects.\n\
+         \n\
+         | injected bug | what it does | detected by | in | only by this check | first random \
+         seed |\n\
          | --- | --- | --- | --- | --- | --- |\n",
     );
     for row in rows {
@@ -167,48 +230,76 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
             Reproducer::Scenario(name) => format!("`{name}`"),
             Reproducer::Seed(seed) => format!("seed {seed}"),
         };
-        let alone = if row.uniqueness == Uniqueness::Unique { "yes" } else { "no" };
-        let random = row
-            .first_random_seed
-            .as_ref()
-            .map_or_else(|| "-".to_owned(), |(seed, number)| format!("{seed} ({number})"));
+        let alone = if row.uniqueness == Uniqueness::Unique {
+            "yes"
+        } else {
+            "no"
+        };
+        let random = row.first_random_seed.as_ref().map_or_else(
+            || "-".to_owned(),
+            |(seed, number)| format!("{seed} ({number})"),
+        );
         let (name, what, number) = (row.bug.name(), row.bug.what(), &row.invariant);
-        let _ = writeln!(text, "| `{name}` | {what} | {number} | {place} | {alone} | {random} |");
+        let _ = writeln!(
+            text,
+            "| `{name}` | {what} | {number} | {place} | {alone} | {random} |"
+        );
     }
-    text.push_str("\n| invariant | rule | bugs that only this check detects |\n| --- | --- | --- |\n");
+    text.push_str(
+        "\n| invariant | rule | bugs that only this check detects |\n| --- | --- | --- |\n",
+    );
     for (number, says) in INVARIANTS {
         let own: Vec<String> = rows
             .iter()
             .filter(|row| row.invariant == *number && row.uniqueness == Uniqueness::Unique)
             .map(|row| format!("`{}`", row.bug.name()))
             .collect();
-        let _ =
-            writeln!(text, "| {number} | {says} | {} |", if own.is_empty() { "-".to_owned() } else { own.join(", ") });
+        let _ = writeln!(
+            text,
+            "| {number} | {says} | {} |",
+            if own.is_empty() {
+                "-".to_owned()
+            } else {
+                own.join(", ")
+            }
+        );
     }
     text
 }
 
 /// Reads the rows of a page that [`render_page`] wrote. Returns `None` if a row is invalid.
 pub fn parse_page(page: &str) -> Option<Vec<DetectedBug>> {
-    page.lines().filter(|line| line.starts_with("| `")).map(parse_row).collect()
+    page.lines()
+        .filter(|line| line.starts_with("| `"))
+        .map(parse_row)
+        .collect()
 }
 
 fn parse_row(line: &str) -> Option<DetectedBug> {
     let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-    let [name, _, number, place, uniqueness, random] = cells.as_slice() else { return None };
+    let [name, _, number, place, uniqueness, random] = cells.as_slice() else {
+        return None;
+    };
     let reproducer = match place.strip_prefix("seed ") {
         Some(seed) => Reproducer::Seed(seed.parse().ok()?),
         None => Reproducer::Scenario(place.trim_matches('`').to_owned()),
     };
     let random = match random.split_once(' ') {
-        Some((seed, number)) => Some((seed.parse().ok()?, number.trim_matches(['(', ')']).to_owned())),
+        Some((seed, number)) => Some((
+            seed.parse().ok()?,
+            number.trim_matches(['(', ')']).to_owned(),
+        )),
         None => None,
     };
     Some(DetectedBug {
         bug: name.trim_matches('`').parse().ok()?,
         invariant: (*number).to_owned(),
         reproducer,
-        uniqueness: if *uniqueness == "yes" { Uniqueness::Unique } else { Uniqueness::Redundant },
+        uniqueness: if *uniqueness == "yes" {
+            Uniqueness::Unique
+        } else {
+            Uniqueness::Redundant
+        },
         first_random_seed: random,
     })
 }
@@ -228,9 +319,22 @@ mod tests {
         };
         let scenario = Reproducer::Scenario("crash/leader-killed.scn".to_owned());
         let written = [
-            row(InjectedBug::ActsTwice, scenario, Uniqueness::Unique, Some((7, "S2".to_owned()))),
-            row(InjectedBug::NoOutcomes, Reproducer::Seed(3), Uniqueness::Redundant, None),
+            row(
+                InjectedBug::ActsTwice,
+                scenario,
+                Uniqueness::Unique,
+                Some((7, "S2".to_owned())),
+            ),
+            row(
+                InjectedBug::NoOutcomes,
+                Reproducer::Seed(3),
+                Uniqueness::Redundant,
+                None,
+            ),
         ];
-        assert_eq!(parse_page(&render_page(&written)).as_deref(), Some(written.as_slice()));
+        assert_eq!(
+            parse_page(&render_page(&written)).as_deref(),
+            Some(written.as_slice())
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! Checks the invariants of Tanist and of the simulated world while a simulation runs. [`INVARIANTS`] lists them, and
-//! `schedule` says when each one is checked.
+//! Checks the invariants of Tanist and of the simulated world while a simulation runs.
+//! [`INVARIANTS`] lists them, and `schedule` says when each one is checked.
 //!
-//! The checks share no code with what they check. They use the committed records and the true state of the simulated
-//! cluster.
+//! The checks share no code with what they check. They use the committed records and the true state
+//! of the simulated cluster.
 
 mod alerts;
 mod audit_log;
@@ -28,7 +28,9 @@ use tanist_core::decide::policy::{Mode, Policy};
 use tanist_model::chain::ChainHead;
 use tanist_model::change::ChangeId;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term};
+use tanist_model::ids::{
+    BrokerId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,
+};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::review;
 use tanist_model::time::{LogTime, Timestamp};
@@ -56,7 +58,13 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = Duration::from_micros(self.at.0).as_millis();
-        write!(f, "{} at {}.{:03}s", self.invariant, seconds / 1000, seconds % 1000)?;
+        write!(
+            f,
+            "{} at {}.{:03}s",
+            self.invariant,
+            seconds / 1000,
+            seconds % 1000
+        )?;
         if let Some(node) = self.node {
             write!(f, " on {node}")?;
         }
@@ -64,61 +72,150 @@ impl fmt::Display for Violation {
     }
 }
 
-/// All invariants with their numbers: 1 to 14 are Tanist's own, S are safety rules and L are time limits.
+/// All invariants with their numbers: 1 to 14 are Tanist's own, S are safety rules and L are time
+/// limits.
 pub const INVARIANTS: &[(&str, &str)] = &[
-    ("1", "the same snapshot, history and policy give the same decision"),
-    ("2", "a step is sent only after its plan is committed, in the same Raft term, and before its time limit"),
-    ("3", "the guard checks each plan before it runs, and the steps run in order"),
-    ("4", "a review can stop a plan but never allow it; a missing or invalid answer is no approval"),
-    ("5", "an unobserved broker is unknown, not failed; Tanist does not act if too many brokers seem to fail"),
+    (
+        "1",
+        "the same snapshot, history and policy give the same decision",
+    ),
+    (
+        "2",
+        "a step is sent only after its plan is committed, in the same Raft term, and before its \
+         time limit",
+    ),
+    (
+        "3",
+        "the guard checks each plan before it runs, and the steps run in order",
+    ),
+    (
+        "4",
+        "a review can stop a plan but never allow it; a missing or invalid answer is no approval",
+    ),
+    (
+        "5",
+        "an unobserved broker is unknown, not failed; Tanist does not act if too many brokers \
+         seem to fail",
+    ),
     ("6", "a pause file on any node pauses all nodes"),
-    ("7", "new leaders are in sync; there are no unclean elections"),
-    ("8", "no step makes more partitions unavailable than Kafka itself does when it fences a dead broker"),
-    ("9", "only one plan runs at a time, and a failed step stops it"),
+    (
+        "7",
+        "new leaders are in sync; there are no unclean elections",
+    ),
+    (
+        "8",
+        "no step makes more partitions unavailable than Kafka itself does when it fences a dead \
+         broker",
+    ),
+    (
+        "9",
+        "only one plan runs at a time, and a failed step stops it",
+    ),
     (
         "10",
-        "a new Tanist leader knows all plans, cool-downs and undos, and checks Kafka's state before it repeats a step",
+        "a new Tanist leader knows all plans, cool-downs and undos, and checks Kafka's state \
+         before it repeats a step",
     ),
     ("11", "observe mode does not change Kafka"),
     ("12", "a clock jump changes no decision"),
     ("13", "without house rules, prompts contain no topic names"),
     ("14", "the audit log explains every step"),
-    ("S1", "each Raft term has one leader, and a replaced leader sends nothing after the time limit of its plan"),
-    ("S2", "each change belongs to a committed plan and is sent only once"),
+    (
+        "S1",
+        "each Raft term has one leader, and a replaced leader sends nothing after the time limit \
+         of its plan",
+    ),
+    (
+        "S2",
+        "each change belongs to a committed plan and is sent only once",
+    ),
     ("S3", "no record acknowledged with acks=all is lost"),
-    ("S4", "Tanist changes nothing while it is paused, without a majority, or on a broker in maintenance"),
+    (
+        "S4",
+        "Tanist changes nothing while it is paused, without a majority, or on a broker in \
+         maintenance",
+    ),
     ("S6", "no plan runs without the approvals that it needs"),
-    ("S7", "all nodes have the same records and derive the same state from them"),
+    (
+        "S7",
+        "all nodes have the same records and derive the same state from them",
+    ),
     ("S8", "queues, logs and tables stay within their limits"),
-    ("S9", "a change removes only replicas that somebody wanted to remove, and never the last one that works"),
+    (
+        "S9",
+        "a change removes only replicas that somebody wanted to remove, and never the last one \
+         that works",
+    ),
     (
         "S10",
-        "no partition loses a replica unless somebody wanted that, apart from counted races that no request can win",
+        "no partition loses a replica unless somebody wanted that, apart from counted races that \
+         no request can win",
     ),
     (
         "S11",
-        "a fast failover is allowed by the settings, takes a way that has just worked, and is overtaken by no other change",
+        "a fast failover is allowed by the settings, takes a way that has just worked, and is \
+         overtaken by no other change",
     ),
-    ("S12", "Tanist is certain of a gray failure only if the broker has a fault that can cause it"),
-    ("S13", "a broker is isolated only after it has been faulty for isolate.after, and at most once for each fault"),
-    ("S14", "no plan elects a broker whose reported fault lasts, if a healthy replica is in sync"),
-    ("S15", "Tanist does not isolate a broker that copies, unless a person has approved that"),
-    ("S16", "writes are not refused for clearly longer than with Kafka alone, and no further records are lost"),
-    ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
-    ("L2", "each fault is reported before the deadline for its kind"),
+    (
+        "S12",
+        "Tanist is certain of a gray failure only if the broker has a fault that can cause it",
+    ),
+    (
+        "S13",
+        "a broker is isolated only after it has been faulty for isolate.after, and at most once \
+         for each fault",
+    ),
+    (
+        "S14",
+        "no plan elects a broker whose reported fault lasts, if a healthy replica is in sync",
+    ),
+    (
+        "S15",
+        "Tanist does not isolate a broker that copies, unless a person has approved that",
+    ),
+    (
+        "S16",
+        "writes are not refused for clearly longer than with Kafka alone, and no further records \
+         are lost",
+    ),
+    (
+        "L1",
+        "the Tanist nodes have a leader at most 3 s after a majority of them is healthy",
+    ),
+    (
+        "L2",
+        "each fault is reported before the deadline for its kind",
+    ),
     ("L3", "each incident is closed"),
-    ("L4", "the outcome of each plan is recorded within 60 s of its commit, and for a change within 3 s"),
+    (
+        "L4",
+        "the outcome of each plan is recorded within 60 s of its commit, and for a change within \
+         3 s",
+    ),
     ("L5", "the original replica orders are restored"),
-    ("L6", "per fault, a partition's leadership is moved at most twice and returned at most once"),
-    ("L7", "if a partition has no leader for 30 s, or refuses writes for 60 s, a person is paged"),
-    ("L8", "an alert ends when its cause is gone, and does not begin again soon after"),
+    (
+        "L6",
+        "per fault, a partition's leadership is moved at most twice and returned at most once",
+    ),
+    (
+        "L7",
+        "if a partition has no leader for 30 s, or refuses writes for 60 s, a person is paged",
+    ),
+    (
+        "L8",
+        "an alert ends when its cause is gone, and does not begin again soon after",
+    ),
     ("L9", "each change that runs ends, and leaves no throttle"),
-    ("L10", "no written partition refuses writes for 60 s without a plan or a page"),
+    (
+        "L10",
+        "no written partition refuses writes for 60 s without a plan or a page",
+    ),
 ];
 
-/// How long a past fault can still have effects. A stopped broker may stay in the ISR until its session of 9 s expires
-/// and counts as healthy only after 10 s of answers. Metadata records, reports and a commit take a little longer. Until
-/// then there is no deadline for the next fault, and a finding may be about the last one.
+/// How long a past fault can still have effects. A stopped broker may stay in the ISR until its
+/// session of 9 s expires and counts as healthy only after 10 s of answers. Metadata records,
+/// reports and a commit take a little longer. Until then there is no deadline for the next fault,
+/// and a finding may be about the last one.
 pub(crate) const AFTEREFFECTS_MAX: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Copy)]
@@ -146,7 +243,14 @@ impl<'a> Scene<'a> {
 
     /// Returns the replicated state of a node whose process runs.
     fn state_of(&self, node: NodeId) -> Option<&'a State> {
-        Some(self.machines.get(&node)?.process.as_ref()?.controller.state())
+        Some(
+            self.machines
+                .get(&node)?
+                .process
+                .as_ref()?
+                .controller
+                .state(),
+        )
     }
 
     pub(crate) fn node_ids(&self) -> Vec<NodeId> {
@@ -156,7 +260,8 @@ impl<'a> Scene<'a> {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FaultHistory {
-    /// Number of current faults per broker. `None` stands for Kafka as a whole: controllers and their network.
+    /// Number of current faults per broker. `None` stands for Kafka as a whole: controllers and
+    /// their network.
     pub(crate) active: BTreeMap<Option<BrokerId>, u32>,
     pub(crate) counts: BTreeMap<Option<BrokerId>, u32>,
     /// When a fault last started or ended.
@@ -180,7 +285,10 @@ pub(crate) struct BrokerFault {
 impl BrokerFault {
     /// Returns whether the fault had begun at this time, and had not been over for `span`.
     pub(crate) fn is_recent_at(&self, at: Timestamp, span: Duration) -> bool {
-        self.began_at <= at && self.ended_at.is_none_or(|ended_at| at < ended_at.plus(span))
+        self.began_at <= at
+            && self
+                .ended_at
+                .is_none_or(|ended_at| at < ended_at.plus(span))
     }
 }
 
@@ -192,15 +300,25 @@ impl FaultHistory {
     /// Returns whether the broker and Kafka as a whole have had no fault for this long.
     pub(crate) fn is_quiet_for(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
         [Some(broker), None].into_iter().all(|key| {
-            let quiet = self.last_changes.get(&key).is_none_or(|at| span <= now.since(*at));
+            let quiet = self
+                .last_changes
+                .get(&key)
+                .is_none_or(|at| span <= now.since(*at));
             quiet && !self.is_active(key)
         })
     }
 
     /// Returns whether the broker's last fault is over and was too short to count as a failure.
     pub(crate) fn had_only_blip(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
-        let short = |key| self.last_durations.get(&key).is_some_and(|lasted| *lasted <= BLIP_MAX);
-        let others = self.last_changes.get(&None).is_none_or(|at| span <= now.since(*at));
+        let short = |key| {
+            self.last_durations
+                .get(&key)
+                .is_some_and(|lasted| *lasted <= BLIP_MAX)
+        };
+        let others = self
+            .last_changes
+            .get(&None)
+            .is_none_or(|at| span <= now.since(*at));
         !self.is_active(Some(broker)) && !self.is_active(None) && short(Some(broker)) && others
     }
 
@@ -211,11 +329,14 @@ impl FaultHistory {
         now: Timestamp,
         span: Duration,
     ) -> impl Iterator<Item = &BrokerFault> {
-        self.of_brokers.iter().filter(move |fault| fault.broker == broker && fault.is_recent_at(now, span))
+        self.of_brokers
+            .iter()
+            .filter(move |fault| fault.broker == broker && fault.is_recent_at(now, span))
     }
 
     pub(crate) fn all_quiet_for(&self, now: Timestamp, span: Duration) -> bool {
-        self.active.values().all(|count| *count == 0) && self.last_changes.values().all(|at| span <= now.since(*at))
+        self.active.values().all(|count| *count == 0)
+            && self.last_changes.values().all(|at| span <= now.since(*at))
     }
 }
 
@@ -238,7 +359,13 @@ struct SendPermit {
 }
 
 impl SendPermit {
-    fn new(record: RecordIndex, term: Term, until: Timestamp, digest: PlanDigest, plan: &Plan) -> Self {
+    fn new(
+        record: RecordIndex,
+        term: Term,
+        until: Timestamp,
+        digest: PlanDigest,
+        plan: &Plan,
+    ) -> Self {
         Self {
             record,
             digest,
@@ -281,7 +408,8 @@ pub(crate) struct Checks {
     /// When each node last reported a broker as unreachable (`None`), or with a gray failure.
     failure_reports: BTreeMap<(NodeId, BrokerId, Option<FindingKind>), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
-    /// The changes that need an approval of the model or of a person, because there are house rules.
+    /// The changes that need an approval of the model or of a person, because there are house
+    /// rules.
     changes_under_rules: BTreeSet<IncidentId>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest delay of the brokers' metadata since no intent was open.
@@ -328,19 +456,29 @@ struct TrioHealth {
 }
 
 impl Checks {
-    pub(crate) fn on_event(&mut self, scene: Scene<'_>, node: NodeId, note: &CheckEvent) -> Result<(), Violation> {
+    pub(crate) fn on_event(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        note: &CheckEvent,
+    ) -> Result<(), Violation> {
         match note {
             CheckEvent::RoleChanged(role) => self.on_role_change(scene, node, *role),
             CheckEvent::RecordCommitted(kept) => {
                 self.note_decider(kept);
                 self.on_record(scene, node, kept)
             }
-            CheckEvent::StepStarted { operation, step, term, within } => {
-                self.on_step_started(scene, node, *operation, step, *term, *within)
-            }
-            CheckEvent::ChangeRequestSent { operation: operation_id, call, request } => {
-                self.on_change_request(scene, node, *operation_id, *call, request)
-            }
+            CheckEvent::StepStarted {
+                operation,
+                step,
+                term,
+                within,
+            } => self.on_step_started(scene, node, *operation, step, *term, *within),
+            CheckEvent::ChangeRequestSent {
+                operation: operation_id,
+                call,
+                request,
+            } => self.on_change_request(scene, node, *operation_id, *call, request),
             CheckEvent::StepFinished(operation, status) => {
                 self.on_step_finished(node, *operation, status);
                 Ok(())
@@ -378,11 +516,21 @@ const BLIP_MAX: Duration = Duration::from_millis(8);
 
 impl Scene<'_> {
     /// Reports a violation unless the check is muted.
-    pub(super) fn fail(self, number: &'static str, node: Option<NodeId>, description: String) -> Result<(), Violation> {
+    pub(super) fn fail(
+        self,
+        number: &'static str,
+        node: Option<NodeId>,
+        description: String,
+    ) -> Result<(), Violation> {
         if self.muted == Some(number) {
             return Ok(());
         }
-        Err(Violation { invariant: number, at: self.now, node, description })
+        Err(Violation {
+            invariant: number,
+            at: self.now,
+            node,
+            description,
+        })
     }
 
     /// Like [`Scene::fail`], for checks at the end of a simulation.

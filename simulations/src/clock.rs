@@ -1,4 +1,5 @@
-//! The clocks of a simulated machine: a monotonic clock that may run fast or slow, and a wall clock that may jump.
+//! The clocks of a simulated machine: a monotonic clock that may run fast or slow, and a wall clock
+//! that may jump.
 
 use std::time::Duration;
 
@@ -21,23 +22,34 @@ pub(crate) struct Clock {
 impl Clock {
     /// Returns an accurate clock that shows `local` at the start of the simulation.
     pub(crate) fn new(local: u64) -> Self {
-        Self { rate: TRUE_RATE, anchor: (Timestamp(0), local), wall_shift_ms: 0 }
+        Self {
+            rate: TRUE_RATE,
+            anchor: (Timestamp(0), local),
+            wall_shift_ms: 0,
+        }
     }
 
     /// Returns what the monotonic clock shows at a point in simulated time.
     pub(crate) fn local(&self, world: Timestamp) -> Timestamp {
         let passed = world.0.saturating_sub(self.anchor.0.0);
-        Timestamp(self.anchor.1.saturating_add(scaled(passed, self.rate, TRUE_RATE)))
+        Timestamp(
+            self.anchor
+                .1
+                .saturating_add(scaled(passed, self.rate, TRUE_RATE)),
+        )
     }
 
-    /// Returns how much simulated time passes while this clock counts `span`. At least one microsecond.
+    /// Returns how much simulated time passes while this clock counts `span`. At least one
+    /// microsecond.
     pub(crate) fn world_duration(&self, span: Duration) -> Duration {
         let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(scaled(micros, TRUE_RATE, self.rate).max(1))
     }
 
     pub(crate) fn wall_ms(&self, world: Timestamp) -> u64 {
-        WALL_START_MS.saturating_add(world.0 / 1000).saturating_add_signed(self.wall_shift_ms)
+        WALL_START_MS
+            .saturating_add(world.0 / 1000)
+            .saturating_add_signed(self.wall_shift_ms)
     }
 
     /// Changes the rate of the monotonic clock, in its own microseconds per simulated second.
@@ -67,8 +79,14 @@ mod tests {
     fn fast_clock_ends_a_wait_early() {
         let mut clock = Clock::new(100);
         clock.set_rate(Timestamp(1_000_000), 1_100_000);
-        assert_eq!(clock.local(Timestamp(2_000_000)), Timestamp(100 + 1_000_000 + 1_100_000));
-        assert_eq!(clock.world_duration(Duration::from_millis(110)), Duration::from_millis(100));
+        assert_eq!(
+            clock.local(Timestamp(2_000_000)),
+            Timestamp(100 + 1_000_000 + 1_100_000)
+        );
+        assert_eq!(
+            clock.world_duration(Duration::from_millis(110)),
+            Duration::from_millis(100)
+        );
     }
 
     #[test]

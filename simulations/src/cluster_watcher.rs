@@ -1,4 +1,5 @@
-//! Finds changes in the simulated cluster for the timeline, by comparing its state before and after.
+//! Finds changes in the simulated cluster for the timeline, by comparing its state before and
+//! after.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,11 @@ use super::kafka::Kafka;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClusterChange {
     /// `from` or `to` is `None` if the partitions had or have no leader.
-    LeaderChanged { from: Option<BrokerId>, to: Option<BrokerId>, partitions: Vec<PartitionId> },
+    LeaderChanged {
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
+        partitions: Vec<PartitionId>,
+    },
     /// Number of acks=1 records that were lost because no follower had them.
     AcksOneRecordsLost(u64),
     /// The broker, and from how many partitions' ISRs it was removed.
@@ -45,41 +50,67 @@ impl ClusterWatcher {
 
     pub(crate) fn take_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {
         let truth = kafka.truth();
-        let mut changes: Vec<ClusterChange> = self.new_acks_one_losses(truth.lost_unreplicated()).into_iter().collect();
+        let mut changes: Vec<ClusterChange> = self
+            .new_acks_one_losses(truth.lost_unreplicated())
+            .into_iter()
+            .collect();
         let end = truth.metadata_log_end();
         if self.metadata_end == end && end != Offset(0) {
             return changes;
         }
         self.metadata_end = end;
         changes.extend(self.broker_state_changes(kafka));
-        let mut leads: BTreeMap<(Option<BrokerId>, Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
-        let (mut left, mut joined): (BTreeMap<BrokerId, usize>, BTreeMap<BrokerId, usize>) = Default::default();
+        let mut leads: BTreeMap<(Option<BrokerId>, Option<BrokerId>), Vec<PartitionId>> =
+            BTreeMap::new();
+        let (mut left, mut joined): (BTreeMap<BrokerId, usize>, BTreeMap<BrokerId, usize>) =
+            Default::default();
         for id in truth.partitions() {
-            let (leader, Some(isr)) = (truth.leader(id), truth.isr(id)) else { continue };
-            if self.partitions.get(&id).is_some_and(|before| before.leader == leader && before.isr == isr) {
+            let (leader, Some(isr)) = (truth.leader(id), truth.isr(id)) else {
+                continue;
+            };
+            if self
+                .partitions
+                .get(&id)
+                .is_some_and(|before| before.leader == leader && before.isr == isr)
+            {
                 continue;
             }
-            let now = PartitionState { leader, isr: isr.to_vec() };
-            let Some(before) = self.partitions.insert(id, now) else { continue };
+            let now = PartitionState {
+                leader,
+                isr: isr.to_vec(),
+            };
+            let Some(before) = self.partitions.insert(id, now) else {
+                continue;
+            };
             if before.leader != leader {
                 leads.entry((before.leader, leader)).or_default().push(id);
             }
-            for (count, members, others) in
-                [(&mut left, before.isr.as_slice(), isr), (&mut joined, isr, before.isr.as_slice())]
-            {
+            for (count, members, others) in [
+                (&mut left, before.isr.as_slice(), isr),
+                (&mut joined, isr, before.isr.as_slice()),
+            ] {
                 for broker in members.iter().filter(|broker| !others.contains(broker)) {
                     let sum = count.entry(*broker).or_default();
                     *sum = sum.saturating_add(1);
                 }
             }
         }
-        changes.extend(leads.into_iter().map(|((from, to), partitions)| ClusterChange::LeaderChanged {
-            from,
-            to,
-            partitions,
+        changes.extend(leads.into_iter().map(|((from, to), partitions)| {
+            ClusterChange::LeaderChanged {
+                from,
+                to,
+                partitions,
+            }
         }));
-        changes.extend(left.into_iter().map(|(broker, count)| ClusterChange::LeftIsr(broker, count)));
-        changes.extend(joined.into_iter().map(|(broker, count)| ClusterChange::JoinedIsr(broker, count)));
+        changes.extend(
+            left.into_iter()
+                .map(|(broker, count)| ClusterChange::LeftIsr(broker, count)),
+        );
+        changes.extend(
+            joined
+                .into_iter()
+                .map(|(broker, count)| ClusterChange::JoinedIsr(broker, count)),
+        );
         changes
     }
 
@@ -89,11 +120,19 @@ impl ClusterWatcher {
     }
 
     fn broker_state_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {
-        let now: BTreeMap<BrokerId, BrokerState> =
-            kafka.truth().registrations().iter().map(|(id, registration)| (*id, registration.state)).collect();
+        let now: BTreeMap<BrokerId, BrokerState> = kafka
+            .truth()
+            .registrations()
+            .iter()
+            .map(|(id, registration)| (*id, registration.state))
+            .collect();
         let before = std::mem::replace(&mut self.brokers, now);
         let ids: BTreeSet<BrokerId> = before.keys().chain(self.brokers.keys()).copied().collect();
-        let changed = ids.into_iter().filter(|id| before.get(id) != self.brokers.get(id));
-        changed.map(|id| ClusterChange::BrokerStateChanged(id, self.brokers.get(&id).copied())).collect()
+        let changed = ids
+            .into_iter()
+            .filter(|id| before.get(id) != self.brokers.get(id));
+        changed
+            .map(|id| ClusterChange::BrokerStateChanged(id, self.brokers.get(&id).copied()))
+            .collect()
     }
 }

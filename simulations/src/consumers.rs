@@ -1,7 +1,7 @@
 //! Simulated consumers that follow a few partitions and check that no acknowledged record is lost.
 //!
-//! They do not influence the rest of the simulation: they have their own random numbers, and their requests change
-//! nothing. They do not use consumer groups.
+//! They do not influence the rest of the simulation: they have their own random numbers, and their
+//! requests change nothing. They do not use consumer groups.
 
 mod consumed_log;
 #[cfg(test)]
@@ -16,7 +16,8 @@ use kafka_protocol::ResponseError;
 use super::event_queue::EventQueue;
 use super::kafka::Kafka;
 use super::kafka::protocol::{
-    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, FetchRequest,
+    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+    FetchRequest,
 };
 use super::kafka::spec::{ClusterSpec, WriteRate};
 use super::sim_rng::SimRng;
@@ -28,8 +29,8 @@ const CONSUMERS_MAX: usize = 4;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a consumer waits for a broker before it asks another one for the leader. Kafka clients wait for 30 s
-/// (`request.timeout.ms`), but the first seconds after a fault matter most here.
+/// How long a consumer waits for a broker before it asks another one for the leader. Kafka clients
+/// wait for 30 s (`request.timeout.ms`), but the first seconds after a fault matter most here.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -76,17 +77,29 @@ struct PendingRequest {
 impl Consumers {
     /// Returns consumers for a few of the partitions that have producers, evenly spread.
     pub(crate) fn new(seed: u64, plan: &ClusterSpec, kafka: &Kafka) -> Self {
-        let written = plan.topics.iter().filter(|topic| topic.write_rate != WriteRate::default());
+        let written = plan
+            .topics
+            .iter()
+            .filter(|topic| topic.write_rate != WriteRate::default());
         let written: BTreeSet<TopicId> = written.map(|topic| topic.id).collect();
         let truth = kafka.truth();
-        let partitions: Vec<PartitionId> = truth.partitions().filter(|id| written.contains(&id.topic)).collect();
+        let partitions: Vec<PartitionId> = truth
+            .partitions()
+            .filter(|id| written.contains(&id.topic))
+            .collect();
         let step = partitions.len().div_ceil(CONSUMERS_MAX).max(1);
         let brokers: Vec<BrokerId> = plan.brokers.iter().map(|broker| broker.id).collect();
         let mut rng = SimRng::for_purpose(seed, "readers");
-        let mut all = Self { brokers, ..Self::default() };
+        let mut all = Self {
+            brokers,
+            ..Self::default()
+        };
         for (number, partition) in (0..).zip(partitions.into_iter().step_by(step)) {
-            let first = plan.start.plus(rng.duration_in((Duration::ZERO, POLL_INTERVAL)));
-            all.event_queue.push(first, (all.consumers.len(), ConsumerEvent::Poll));
+            let first = plan
+                .start
+                .plus(rng.duration_in((Duration::ZERO, POLL_INTERVAL)));
+            all.event_queue
+                .push(first, (all.consumers.len(), ConsumerEvent::Poll));
             all.consumers.push(Consumer::new(number, partition));
         }
         all
@@ -97,28 +110,45 @@ impl Consumers {
     }
 
     pub(crate) fn run_next(&mut self, kafka: &mut Kafka) {
-        let Some((now, (place, due))) = self.event_queue.pop() else { return };
-        let Some(consumer) = self.consumers.get_mut(place) else { return };
+        let Some((now, (place, due))) = self.event_queue.pop() else {
+            return;
+        };
+        let Some(consumer) = self.consumers.get_mut(place) else {
+            return;
+        };
         let losses = match due {
             ConsumerEvent::Poll => {
-                self.event_queue.push(now.plus(POLL_INTERVAL), (place, ConsumerEvent::Poll));
+                self.event_queue
+                    .push(now.plus(POLL_INTERVAL), (place, ConsumerEvent::Poll));
                 consumer.poll(now, kafka, &self.brokers);
                 Vec::new()
             }
             ConsumerEvent::KafkaEvent(delivery) => {
-                self.fetches = self.fetches.saturating_add(u64::from(has_records(&delivery.event)));
+                self.fetches = self
+                    .fetches
+                    .saturating_add(u64::from(has_records(&delivery.event)));
                 consumer.on_event(now, &delivery, kafka, &self.brokers)
             }
         };
         let partition = consumer.partition;
-        self.losses.extend(losses.into_iter().map(|lack| ConsumerLoss { partition, loss: lack }));
+        self.losses
+            .extend(losses.into_iter().map(|lack| ConsumerLoss {
+                partition,
+                loss: lack,
+            }));
     }
 
-    /// Schedules an event for a consumer at the time when it arrives. Ignores events for other clients.
+    /// Schedules an event for a consumer at the time when it arrives. Ignores events for other
+    /// clients.
     pub(crate) fn schedule_event(&mut self, delivery: Delivery) {
-        let Client::Consumer(number) = delivery.connection.client else { return };
+        let Client::Consumer(number) = delivery.connection.client else {
+            return;
+        };
         let place = usize::try_from(number).unwrap_or(usize::MAX);
-        self.event_queue.push(delivery.at, (place, ConsumerEvent::KafkaEvent(Box::new(delivery))));
+        self.event_queue.push(
+            delivery.at,
+            (place, ConsumerEvent::KafkaEvent(Box::new(delivery))),
+        );
     }
 
     pub(crate) fn losses(&self) -> &[ConsumerLoss] {
@@ -144,7 +174,8 @@ impl Consumer {
         }
     }
 
-    /// Notes what producers have written meanwhile, and sends the next request unless one is pending.
+    /// Notes what producers have written meanwhile, and sends the next request unless one is
+    /// pending.
     fn poll(&mut self, now: Timestamp, kafka: &mut Kafka, brokers: &[BrokerId]) {
         if let Some((at, by)) = kafka.truth().newest_acknowledged(self.partition) {
             self.log.acknowledged(at, by);
@@ -165,16 +196,27 @@ impl Consumer {
     fn send_request(&mut self, now: Timestamp, kafka: &mut Kafka, brokers: &[BrokerId]) {
         let partition = self.partition;
         let (broker, request) = if let (Some(leader), Some(epoch)) = (self.leader, self.epoch) {
-            let from = FetchRequest { partition, offset: self.log.fetch_offset(), leader_epoch: Some(epoch) };
+            let from = FetchRequest {
+                partition,
+                offset: self.log.fetch_offset(),
+                leader_epoch: Some(epoch),
+            };
             (leader, ClusterRequest::Fetch(from))
         } else {
-            let next = self.next_broker.checked_rem(brokers.len()).and_then(|place| brokers.get(place));
+            let next = self
+                .next_broker
+                .checked_rem(brokers.len())
+                .and_then(|place| brokers.get(place));
             let Some(broker) = next else { return };
             (*broker, ClusterRequest::FindLeader(partition))
         };
         let line = ConnectionId::new(Client::Consumer(self.number), Endpoint::Broker(broker));
         let call = kafka.send_request(now, line, request);
-        self.pending = Some(PendingRequest { call, line, since: now });
+        self.pending = Some(PendingRequest {
+            call,
+            line,
+            since: now,
+        });
     }
 
     fn on_event(
@@ -184,9 +226,14 @@ impl Consumer {
         kafka: &mut Kafka,
         brokers: &[BrokerId],
     ) -> Vec<RecordLoss> {
-        let Some(pending) = self.pending else { return Vec::new() };
+        let Some(pending) = self.pending else {
+            return Vec::new();
+        };
         match &delivery.event {
-            ClientEvent::Answered { answer, throttle_time } if delivery.call == pending.call => {
+            ClientEvent::Answered {
+                answer,
+                throttle_time,
+            } if delivery.call == pending.call => {
                 self.pending = None;
                 self.throttled_until = now.plus(throttle_time.unwrap_or_default());
                 let losses = self.on_answer(answer);
@@ -204,18 +251,27 @@ impl Consumer {
                 self.forget_leader();
                 Vec::new()
             }
-            ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => {
-                Vec::new()
-            }
+            ClientEvent::Opened
+            | ClientEvent::Refused
+            | ClientEvent::Answered { .. }
+            | ClientEvent::Closed => Vec::new(),
         }
     }
 
     fn on_answer(&mut self, answer: &Answer) -> Vec<RecordLoss> {
         match (answer, self.epoch) {
             (Answer::Fetched(fetched), Some(epoch)) => self.log.add_fetched(epoch, fetched),
-            (Answer::Error(ResponseError::OffsetOutOfRange), _) => self.log.truncate().into_iter().collect(),
+            (Answer::Error(ResponseError::OffsetOutOfRange), _) => {
+                self.log.truncate().into_iter().collect()
+            }
             // Ignore metadata with an older leader epoch (KIP-320).
-            (Answer::PartitionLeader { leader: Some(leader), leader_epoch }, known) if known <= Some(*leader_epoch) => {
+            (
+                Answer::PartitionLeader {
+                    leader: Some(leader),
+                    leader_epoch,
+                },
+                known,
+            ) if known <= Some(*leader_epoch) => {
                 (self.leader, self.epoch) = (Some(*leader), Some(*leader_epoch));
                 Vec::new()
             }
@@ -242,13 +298,24 @@ impl fmt::Display for ConsumerLoss {
         let number = self.partition.number;
         match self.loss {
             RecordLoss::Acknowledged { at, epoch: by } => {
-                write!(f, "a consumer of p{number} misses the record at {at}, acknowledged with acks=all in {by}")
+                write!(
+                    f,
+                    "a consumer of p{number} misses the record at {at}, acknowledged with \
+                     acks=all in {by}"
+                )
             }
             RecordLoss::Read { at, epoch: by } => {
-                write!(f, "the record of p{number} at {at} that a consumer got in {by} is gone")
+                write!(
+                    f,
+                    "the record of p{number} at {at} that a consumer got in {by} is gone"
+                )
             }
             RecordLoss::HighWatermarkWentBack { epoch: by, was, is } => {
-                write!(f, "a consumer of p{number} sees the high watermark of {by} go back from {was} to {is}")
+                write!(
+                    f,
+                    "a consumer of p{number} sees the high watermark of {by} go back from {was} \
+                     to {is}"
+                )
             }
         }
     }

@@ -1,4 +1,5 @@
-//! `tanist demo` without clock, terminal and browser: the caller advances the time and passes on what a person does.
+//! `tanist demo` without clock, terminal and browser: the caller advances the time and passes on
+//! what a person does.
 
 mod example;
 mod race;
@@ -44,7 +45,8 @@ simulations/README.md lists more faults, such as client-cut b1 from tanist2";
 /// The Tanist nodes.
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Two simulated clusters, and the faults that a person has injected into both. Tanist helps only the first one.
+/// Two simulated clusters, and the faults that a person has injected into both. Tanist helps only
+/// the first one.
 pub struct Demo {
     player: Player,
     /// The same cluster, but Tanist only observes.
@@ -84,8 +86,8 @@ impl DemoReply {
 }
 
 impl Demo {
-    /// Starts a cluster with four brokers. Short waits let people watch the failback. Wall clocks show `wall_ms` at the
-    /// start. With a reviewer, there are also house rules.
+    /// Starts a cluster with four brokers. Short waits let people watch the failback. Wall clocks
+    /// show `wall_ms` at the start. With a reviewer, there are also house rules.
     pub fn new(seed: u64, wall_ms: u64, partitions: u32, reviewer: SimulatedReviewer) -> Self {
         let setting = WorldSettings {
             seed,
@@ -108,7 +110,11 @@ impl Demo {
         };
         Self {
             player: start(setting.clone()),
-            alone: start(WorldSettings { mode: Mode::Observe, reviewer: SimulatedReviewer::Off, ..setting.clone() }),
+            alone: start(WorldSettings {
+                mode: Mode::Observe,
+                reviewer: SimulatedReviewer::Off,
+                ..setting.clone()
+            }),
             race: None,
             race_began_wall_ms: 0,
             example: None,
@@ -126,7 +132,9 @@ impl Demo {
         // Only the first cluster is described in the terminal.
         let _ = self.alone.advance(span);
         let mut lines = self.player.advance(span);
-        if let (Some(race), Some(with), Some(alone)) = (&mut self.race, self.player.world(), self.alone.world()) {
+        if let (Some(race), Some(with), Some(alone)) =
+            (&mut self.race, self.player.world(), self.alone.world())
+        {
             race.measure([with, alone]);
             race.record(&mut self.results);
         }
@@ -154,7 +162,10 @@ impl Demo {
 
     /// Returns and removes the questions for a real language model.
     pub fn take_open_reviews(&mut self) -> Vec<OpenReview> {
-        self.player.world_mut().map(World::take_open_reviews).unwrap_or_default()
+        self.player
+            .world_mut()
+            .map(World::take_open_reviews)
+            .unwrap_or_default()
     }
 
     pub fn answer_review(&mut self, question: &OpenReview, review: Review) {
@@ -165,7 +176,10 @@ impl Demo {
 
     /// Returns what a node knows about the Kafka cluster.
     pub fn monitor(&self, node: NodeId) -> SharedMonitor {
-        self.player.world().and_then(|world| world.monitor(node)).unwrap_or_default()
+        self.player
+            .world()
+            .and_then(|world| world.monitor(node))
+            .unwrap_or_default()
     }
 
     /// Returns the settings of Tanist that people have changed, as a node knows them.
@@ -176,13 +190,19 @@ impl Demo {
     /// Returns the time of a node's own clocks.
     pub fn time_of(&self, node: NodeId) -> Now {
         let time = self.player.world().and_then(|world| world.time_of(node));
-        time.unwrap_or(Now { at: Timestamp(0), wall_ms: 0 })
+        time.unwrap_or(Now {
+            at: Timestamp(0),
+            wall_ms: 0,
+        })
     }
 
-    /// Passes a request to the controller of a node. Returns a ticket for [`Self::take_answer`], or `None` if the node does
-    /// not run.
+    /// Passes a request to the controller of a node. Returns a ticket for [`Self::take_answer`], or
+    /// `None` if the node does not run.
     pub fn request(&mut self, node: NodeId, request: OperatorRequest) -> Option<u64> {
-        let world = self.player.world_mut().filter(|world| world.has_process(node))?;
+        let world = self
+            .player
+            .world_mut()
+            .filter(|world| world.has_process(node))?;
         Some(world.pass_request(node, request))
     }
 
@@ -263,28 +283,55 @@ impl Demo {
             FaultTarget::Controller(_) => None,
         });
         let began = self.time_of(self.node_to_ask()).wall_ms;
-        if let (Some(broker), Some(with), Some(alone)) = (broker, self.player.world_mut(), self.alone.world_mut()) {
-            self.race = Some(Race::begin(fault, broker, !self.active_faults.is_empty(), [with, alone]));
+        if let (Some(broker), Some(with), Some(alone)) =
+            (broker, self.player.world_mut(), self.alone.world_mut())
+        {
+            self.race = Some(Race::begin(
+                fault,
+                broker,
+                !self.active_faults.is_empty(),
+                [with, alone],
+            ));
             self.race_began_wall_ms = began;
         }
     }
 
     /// Ends all faults of one broker or controller, or of all.
     fn heal(&mut self, what: &str) -> DemoReply {
-        let meant = |fault: &&Fault| what == "all" || fault.targets.iter().any(|target| target.to_string() == what);
+        let meant = |fault: &&Fault| {
+            what == "all"
+                || fault
+                    .targets
+                    .iter()
+                    .any(|target| target.to_string() == what)
+        };
         let faults: Vec<Fault> = self.active_faults.iter().filter(meant).cloned().collect();
         if faults.is_empty() {
-            let all: BTreeSet<&FaultTarget> = self.active_faults.iter().flat_map(|fault| &fault.targets).collect();
+            let all: BTreeSet<&FaultTarget> = self
+                .active_faults
+                .iter()
+                .flat_map(|fault| &fault.targets)
+                .collect();
             let names: Vec<String> = all.into_iter().map(ToString::to_string).collect();
-            let faulty = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-            return DemoReply::Invalid(format!("{what} has no fault (brokers and controllers with faults: {faulty})"));
+            let faulty = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(", ")
+            };
+            return DemoReply::Invalid(format!(
+                "{what} has no fault (brokers and controllers with faults: {faulty})"
+            ));
         }
         let mut lines = Vec::new();
         for fault in faults {
             lines.extend(self.play_in_both(&Command::Heal(fault.clone())));
             self.active_faults.retain(|active| *active != fault);
         }
-        if let Some(race) = self.race.as_mut().filter(|race| what == "all" || race.broker.to_string() == what) {
+        if let Some(race) = self
+            .race
+            .as_mut()
+            .filter(|race| what == "all" || race.broker.to_string() == what)
+        {
             race.end();
         }
         DemoReply::Lines(lines)
@@ -292,38 +339,59 @@ impl Demo {
 
     /// Returns the node that gets the requests of the person.
     fn node_to_ask(&self) -> NodeId {
-        self.player.world().and_then(super::world::World::leader).unwrap_or(NodeId(1))
+        self.player
+            .world()
+            .and_then(super::world::World::leader)
+            .unwrap_or(NodeId(1))
     }
 
     /// Describes the state of the cluster and of Tanist.
     pub fn status(&self) -> Vec<String> {
-        let Some(world) = self.player.world() else { return Vec::new() };
+        let Some(world) = self.player.world() else {
+            return Vec::new();
+        };
         let truth = world.kafka().truth();
         let mut lines = Vec::new();
         for id in (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))) {
-            let led = truth.partitions().filter(|partition| truth.leader(*partition) == Some(id));
+            let led = truth
+                .partitions()
+                .filter(|partition| truth.leader(*partition) == Some(id));
             let state = truth
                 .registration(id)
-                .map_or("not registered".to_owned(), |registration| registration.state.to_string());
+                .map_or("not registered".to_owned(), |registration| {
+                    registration.state.to_string()
+                });
             let process = match (truth.has_process(id), truth.is_operational(id)) {
                 (false, _) => "dead",
                 (true, false) => "faulty",
                 (true, true) => "ok",
             };
-            lines.push(format!("{id}: {process}, {state} in Kafka, partitions led: {}", led.count()));
+            lines.push(format!(
+                "{id}: {process}, {state} in Kafka, partitions led: {}",
+                led.count()
+            ));
         }
         let serving = truth
             .partitions()
-            .filter(|id| truth.accepts_writes(*id, Acks::All, super::kafka::fault::Listener::Clients))
+            .filter(|id| {
+                truth.accepts_writes(*id, Acks::All, super::kafka::fault::Listener::Clients)
+            })
             .count();
-        lines.push(format!("{serving} of {} partitions accept writes", self.settings.partitions));
+        lines.push(format!(
+            "{serving} of {} partitions accept writes",
+            self.settings.partitions
+        ));
         let leader = world.leader();
-        lines.push(
-            leader.map_or_else(|| "Tanist has no leader".to_owned(), |leader| format!("Tanist's leader is {leader}")),
-        );
+        lines.push(leader.map_or_else(
+            || "Tanist has no leader".to_owned(),
+            |leader| format!("Tanist's leader is {leader}"),
+        ));
         if let Some(state) = leader.and_then(|leader| world.state_of(leader)) {
             for (id, incident) in &state.incidents {
-                lines.push(format!("open incident {id}: {} {}", incident.finding.kind, incident.finding.broker));
+                lines.push(format!(
+                    "open incident {id}: {} {}",
+                    incident.finding.kind, incident.finding.broker
+                ));
             }
             if state.operator_pause.is_some() {
                 lines.push("Tanist is paused".to_owned());
@@ -334,8 +402,13 @@ impl Demo {
 
     /// Says whether acknowledged records were lost, and how often Tanist changed the cluster.
     pub fn summary(&self) -> String {
-        let Some(world) = self.player.world() else { return String::new() };
-        let (changes, lost) = (world.statistics().change_requests, world.kafka().truth().lost_ranges().len());
+        let Some(world) = self.player.world() else {
+            return String::new();
+        };
+        let (changes, lost) = (
+            world.statistics().change_requests,
+            world.kafka().truth().lost_ranges().len(),
+        );
         let seconds = world.now().since(Timestamp(0)).as_secs();
         let lost = if lost == 0 {
             "No acknowledged record was lost".to_owned()
@@ -364,7 +437,10 @@ mod tests {
         demo.advance(Duration::from_secs(30));
         assert!(lines(demo.execute("kill b1")).contains("begins: kill b1"));
         let told = demo.advance(Duration::from_secs(5)).join("\n");
-        assert!(told.contains("finding") && told.contains("outcome"), "{told}");
+        assert!(
+            told.contains("finding") && told.contains("outcome"),
+            "{told}"
+        );
         assert!(lines(demo.execute("status")).contains("b1: dead"));
         assert!(lines(demo.execute("heal b1")).contains("ends: kill b1"));
         let told = demo.advance(Duration::from_secs(120)).join("\n");
@@ -383,7 +459,9 @@ mod tests {
             ("heal b2", "has no fault"),
             ("run 5s", "only for scenario files"),
         ] {
-            let DemoReply::Invalid(said) = demo.execute(line) else { panic!("{line} was understood") };
+            let DemoReply::Invalid(said) = demo.execute(line) else {
+                panic!("{line} was understood")
+            };
             assert!(said.contains(why), "{line}: {said}");
         }
         assert_eq!(demo.execute("q"), DemoReply::Quit);

@@ -1,8 +1,9 @@
-//! The differential tests: they run the same table of states and actions on real Kafka and on the model, and compare
-//! the results.
+//! The differential tests: they run the same table of states and actions on real Kafka and on the
+//! model, and compare the results.
 //!
-//! This module contains what both sides share: the table, its scripts, and how readings are recorded and compared.
-//! `tanist_lab::differential` runs real Kafka and writes `tests/fixtures/kafka_behaviour/*.ndjson`. `tests/logic/differential` runs the model.
+//! This module contains what both sides share: the table, its scripts, and how readings are
+//! recorded and compared. `tanist_lab::differential` runs real Kafka and writes
+//! `tests/fixtures/kafka_behaviour/*.ndjson`. `tests/logic/differential` runs the model.
 //!
 //! Read `state`, `action` and `table` first, then `script`, `recorder` and `compare`.
 

@@ -1,5 +1,5 @@
-//! A simulated disk: writes are lost in a crash until they are synced, and the disk may stall, fill up, fail or be
-//! damaged.
+//! A simulated disk: writes are lost in a crash until they are synced, and the disk may stall, fill
+//! up, fail or be damaged.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tanist_model::time::Timestamp;
 
 use super::sim_rng::SimRng;
 
-/// Duration of a sync on a healthy disk. 147 us was measured on an idle one; a busy one takes milliseconds.
+/// Duration of a sync on a healthy disk. 147 us was measured on an idle one; a busy one takes
+/// milliseconds.
 const SYNC_TIME: (Duration, Duration) = (Duration::from_micros(150), Duration::from_millis(2));
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,24 +51,45 @@ pub(crate) enum WriteCompletion {
 
 impl Disk {
     pub(crate) fn new(durable: RecoveredState, sync_durability: SyncDurability) -> Self {
-        Self { durable, volatile: Vec::new(), fault: None, sync_durability }
+        Self {
+            durable,
+            volatile: Vec::new(),
+            fault: None,
+            sync_durability,
+        }
     }
 
     /// Accepts a write. It is lost in a crash until [`Self::complete`] is called.
-    pub(crate) fn write(&mut self, now: Timestamp, persist: Persist, rng: &mut SimRng) -> WriteCompletion {
-        let takes = if persist.must_sync { rng.duration_in(SYNC_TIME) } else { Duration::from_micros(50) };
+    pub(crate) fn write(
+        &mut self,
+        now: Timestamp,
+        persist: Persist,
+        rng: &mut SimRng,
+    ) -> WriteCompletion {
+        let takes = if persist.must_sync {
+            rng.duration_in(SYNC_TIME)
+        } else {
+            Duration::from_micros(50)
+        };
         self.volatile.push(persist);
         match self.fault {
             None => WriteCompletion::At(now.plus(takes)),
-            Some(DiskFault::Slow(more)) => WriteCompletion::At(now.plus(takes.saturating_add(more))),
+            Some(DiskFault::Slow(more)) => {
+                WriteCompletion::At(now.plus(takes.saturating_add(more)))
+            }
             Some(DiskFault::Stalled) => WriteCompletion::AfterStall,
-            Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt) => WriteCompletion::Failed,
+            Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt) => {
+                WriteCompletion::Failed
+            }
         }
     }
 
     /// Completes a write. If it asked for a sync, it and all earlier writes are now durable.
     pub(crate) fn complete(&mut self, token: PersistToken) {
-        let synced = self.volatile.iter().position(|write| write.token == token && write.must_sync);
+        let synced = self
+            .volatile
+            .iter()
+            .position(|write| write.token == token && write.must_sync);
         if let Some(at) = synced.filter(|_| self.sync_durability == SyncDurability::Durable) {
             self.sync(at.saturating_add(1));
         }
@@ -75,7 +97,9 @@ impl Disk {
 
     /// Simulates a crash: only some of the oldest unsynced writes survive.
     pub(crate) fn crash(&mut self, rng: &mut SimRng) {
-        let most = u64::try_from(self.volatile.len()).unwrap_or(u64::MAX).saturating_add(1);
+        let most = u64::try_from(self.volatile.len())
+            .unwrap_or(u64::MAX)
+            .saturating_add(1);
         let surviving = match self.sync_durability {
             SyncDurability::Durable => usize::try_from(rng.below(most)).unwrap_or(0),
             SyncDurability::CachedOnly => 0,

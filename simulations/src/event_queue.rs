@@ -1,4 +1,5 @@
-//! A queue of events, sorted by time. Events with the same time keep the order in which they were added.
+//! A queue of events, sorted by time. Events with the same time keep the order in which they were
+//! added.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,8 +8,8 @@ use tanist_model::time::Timestamp;
 
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
-    /// Time, sequence number and slot of each event. The heap moves its entries often, so the events themselves, which
-    /// are larger, stay in `slots`.
+    /// Time, sequence number and slot of each event. The heap moves its entries often, so the
+    /// events themselves, which are larger, stay in `slots`.
     order: BinaryHeap<Reverse<(Timestamp, u64, usize)>>,
     slots: Vec<Option<T>>,
     free_slots: Vec<usize>,
@@ -17,14 +18,22 @@ pub(crate) struct EventQueue<T> {
 
 impl<T> Default for EventQueue<T> {
     fn default() -> Self {
-        Self { order: BinaryHeap::new(), slots: Vec::new(), free_slots: Vec::new(), last_sequence: 0 }
+        Self {
+            order: BinaryHeap::new(),
+            slots: Vec::new(),
+            free_slots: Vec::new(),
+            last_sequence: 0,
+        }
     }
 }
 
 impl<T> EventQueue<T> {
     pub(crate) fn push(&mut self, at: Timestamp, what: T) {
         self.last_sequence = self.last_sequence.wrapping_add(1);
-        let free = self.free_slots.pop().and_then(|place| Some((place, self.slots.get_mut(place)?)));
+        let free = self
+            .free_slots
+            .pop()
+            .and_then(|place| Some((place, self.slots.get_mut(place)?)));
         let place = if let Some((place, thing)) = free {
             *thing = Some(what);
             place
@@ -56,7 +65,9 @@ mod tests {
         for (at, what) in [(5, "late"), (1, "first"), (1, "second"), (0, "now")] {
             queue.push(Timestamp(at), what);
         }
-        let popped: Vec<_> = std::iter::from_fn(|| queue.pop()).map(|(_, what)| what).collect();
+        let popped: Vec<_> = std::iter::from_fn(|| queue.pop())
+            .map(|(_, what)| what)
+            .collect();
         assert_eq!(popped, ["now", "first", "second", "late"]);
     }
 
@@ -68,7 +79,12 @@ mod tests {
         assert_eq!(queue.pop(), Some((Timestamp(1), "first")));
         queue.push(Timestamp(2), "second");
         queue.push(Timestamp(4), "fourth");
-        let popped: Vec<_> = std::iter::from_fn(|| queue.pop()).map(|(_, what)| what).collect();
-        assert_eq!((popped, queue.slots.len()), (vec!["second", "third", "fourth"], 3));
+        let popped: Vec<_> = std::iter::from_fn(|| queue.pop())
+            .map(|(_, what)| what)
+            .collect();
+        assert_eq!(
+            (popped, queue.slots.len()),
+            (vec!["second", "third", "fourth"], 3)
+        );
     }
 }

@@ -22,8 +22,9 @@ pub(crate) struct Inbox {
     active: BTreeMap<String, Notification>,
     /// When each alert has ended, and with which level.
     ended: BTreeMap<String, (Timestamp, AlertLevel)>,
-    /// The last alert that began again after it had ended, and after how long. A ticket after an information is no
-    /// repetition: it asks for something new, such as the approval of the failback.
+    /// The last alert that began again after it had ended, and after how long. A ticket after an
+    /// information is no repetition: it asks for something new, such as the approval of the
+    /// failback.
     pub(crate) repeated: Option<(String, std::time::Duration)>,
     /// How many alerts have begun.
     pub(crate) begun: usize,
@@ -39,7 +40,8 @@ impl Inbox {
         self.lists.remove(&node);
     }
 
-    /// Takes a node's complete list of alerts, or `None` if another node sends them. Returns what people learn.
+    /// Takes a node's complete list of alerts, or `None` if another node sends them. Returns what
+    /// people learn.
     pub(crate) fn receive(
         &mut self,
         now: Timestamp,
@@ -48,7 +50,11 @@ impl Inbox {
     ) -> Vec<AlertMessage> {
         let Some(list) = list else {
             self.lists.remove(&from);
-            return if self.lists.is_empty() { Vec::new() } else { self.compare(now) };
+            return if self.lists.is_empty() {
+                Vec::new()
+            } else {
+                self.compare(now)
+            };
         };
         self.lists.insert(from, list);
         self.compare(now)
@@ -62,17 +68,26 @@ impl Inbox {
         let mut messages = Vec::new();
         for (key, versions) in &listed {
             let known = self.active.get(*key);
-            // A node that is cut off keeps its old version. That does not stop a higher level from another node.
-            let is_higher = |version: &&&Notification| known.is_some_and(|known| known.level < version.level);
+            // A node that is cut off keeps its old version. That does not stop a higher level from
+            // another node.
+            let is_higher =
+                |version: &&&Notification| known.is_some_and(|known| known.level < version.level);
             let is_outdated = known.is_none_or(|known| !versions.contains(&known));
-            let newest = versions.iter().find(is_higher).or(if is_outdated { versions.first() } else { None });
+            let newest = versions.iter().find(is_higher).or(if is_outdated {
+                versions.first()
+            } else {
+                None
+            });
             let Some(newest) = newest else { continue };
             messages.push(match known {
                 Some(known) => AlertMessage::Changed(known.clone(), (*newest).clone()),
                 None => AlertMessage::Begun((*newest).clone()),
             });
         }
-        let ended = self.active.iter().filter(|(key, _)| !listed.contains_key(key));
+        let ended = self
+            .active
+            .iter()
+            .filter(|(key, _)| !listed.contains_key(key));
         messages.extend(ended.map(|(_, alert)| AlertMessage::Ended(alert.clone())));
         for message in &messages {
             self.note(now, message);
@@ -114,14 +129,27 @@ mod tests {
     fn people_keep_an_alert_until_all_senders_drop_it() {
         let (mut inbox, now) = (Inbox::default(), Timestamp(0));
         let (one, other) = (alert("a", "one"), alert("b", "other"));
-        assert_eq!(inbox.receive(now, NodeId(1), Some(vec![one.clone()])), [AlertMessage::Begun(one.clone())]);
-        assert_eq!(inbox.receive(now, NodeId(1), None), [], "the next leader will send it");
+        assert_eq!(
+            inbox.receive(now, NodeId(1), Some(vec![one.clone()])),
+            [AlertMessage::Begun(one.clone())]
+        );
+        assert_eq!(
+            inbox.receive(now, NodeId(1), None),
+            [],
+            "the next leader will send it"
+        );
         let both = Some(vec![one.clone(), other.clone()]);
-        assert_eq!(inbox.receive(now, NodeId(2), both), [AlertMessage::Begun(other.clone())]);
+        assert_eq!(
+            inbox.receive(now, NodeId(2), both),
+            [AlertMessage::Begun(other.clone())]
+        );
         assert_eq!(inbox.receive(now, NodeId(3), Some(vec![one.clone()])), []);
         let (changed, ended) = (alert("b", "changed"), AlertMessage::Ended(one.clone()));
         let list = Some(vec![changed.clone()]);
-        assert_eq!(inbox.receive(now, NodeId(2), list), [AlertMessage::Changed(other, changed)]);
+        assert_eq!(
+            inbox.receive(now, NodeId(2), list),
+            [AlertMessage::Changed(other, changed)]
+        );
         assert_eq!(inbox.receive(now, NodeId(3), None), [ended]);
         assert_eq!((inbox.begun, inbox.active().count()), (2, 1));
     }

@@ -1,6 +1,7 @@
 //! Injected bugs: each one breaks a rule on purpose, to prove that a check detects it.
 //!
-//! Production code has no switches for them. The simulator changes what one part of Tanist tells another.
+//! Production code has no switches for them. The simulator changes what one part of Tanist tells
+//! another.
 
 use std::str::FromStr;
 
@@ -10,7 +11,18 @@ use super::kafka::spec::ClusterSpec;
 
 /// The comment of each bug is also its description in `docs/injected-bugs.md`.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Display, EnumMessage, IntoStaticStr, VariantArray,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    Display,
+    EnumMessage,
+    IntoStaticStr,
+    VariantArray,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum InjectedBug {
@@ -41,13 +53,16 @@ pub enum InjectedBug {
     ResendsUnanswered,
     /// The actuator sends requests after the time limit of the step.
     SendsAfterLease,
-    /// The actuator does not add a failed broker to the replicas again after it has removed it from the ISR.
+    /// The actuator does not add a failed broker to the replicas again after it has removed it from
+    /// the ISR.
     DropsFailedReplica,
     /// The actuator cancels no removal that a fast failover has started.
     KeepsRemovals,
-    /// The actuator closes the connection when a step ends, although the cancel behind its fast failover has no answer yet.
+    /// The actuator closes the connection when a step ends, although the cancel behind its fast
+    /// failover has no answer yet.
     ClosesBeforeCancel,
-    /// The actuator sends a fast failover through a broker without checking that it reaches the controller.
+    /// The actuator sends a fast failover through a broker without checking that it reaches the
+    /// controller.
     SkipsForwardCheck,
     /// The actuator does not ask Kafka whether it accepts the failed broker as a replica.
     SkipsReplicaCheck,
@@ -111,7 +126,8 @@ pub enum InjectedBug {
     OneRefusalCountsTwice,
     /// The probe does not report closed connections.
     IgnoresClosedConnections,
-    /// Once a broker has refused a connection, the node sees no lag of other brokers in the metadata log.
+    /// Once a broker has refused a connection, the node sees no lag of other brokers in the
+    /// metadata log.
     HidesMetadataLag,
     /// The other nodes' votes for a stalled disk are lost.
     MissesStalledDisks,
@@ -167,7 +183,11 @@ impl FromStr for InjectedBug {
     type Err = UnknownInjectedBug;
 
     fn from_str(text: &str) -> Result<Self, UnknownInjectedBug> {
-        Self::ALL.iter().copied().find(|bug| bug.name() == text).ok_or_else(|| UnknownInjectedBug(text.to_owned()))
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|bug| bug.name() == text)
+            .ok_or_else(|| UnknownInjectedBug(text.to_owned()))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Simulates a Kafka cluster on a virtual clock. The same seed gives the same run.
 //!
-//! Clients send requests over connections that can be cut, frozen or delayed, and get Kafka's error codes back. The
-//! model leaves out consumer groups, transactions, tiered storage and share groups. It does not simulate each fetch: it
-//! computes what was replicated between two events.
+//! Clients send requests over connections that can be cut, frozen or delayed, and get Kafka's error
+//! codes back. The model leaves out consumer groups, transactions, tiered storage and share groups.
+//! It does not simulate each fetch: it computes what was replicated between two events.
 
 mod admin;
 mod build;
@@ -46,8 +46,8 @@ use fault::{Fault, ImpossibleFault};
 use protocol::{CallId, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use spec::{Settings, Version};
 use state::{
-    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState, NetworkPath, Partition,
-    PartitionIndex, PathState, ProcessState, Replica, Socket,
+    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState,
+    NetworkPath, Partition, PartitionIndex, PathState, ProcessState, Replica, Socket,
 };
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
@@ -63,7 +63,8 @@ pub struct Kafka {
     now: Timestamp,
     events: EventQueue<ModelEvent>,
     rng: SimRng,
-    /// Tanist does not influence who wins, so a world has the same active controllers with and without it.
+    /// Tanist does not influence who wins, so a world has the same active controllers with and
+    /// without it.
     controller_election_rng: SimRng,
     deliveries: Vec<Delivery>,
     last_call: u64,
@@ -93,7 +94,8 @@ pub struct Kafka {
     /// The removals that fast failovers have begun, until they end or are cancelled.
     late_failovers: BTreeMap<PartitionId, fast_failover::LateFailover>,
     recent_states: recent_state::RecentStates,
-    /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another broker became leader.
+    /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
+    /// broker became leader.
     lost_unreplicated: u64,
 
     /// The metadata as clients see it. The next two fields say what is not yet included.
@@ -106,7 +108,8 @@ pub struct Kafka {
     last_socket: u64,
     consumers: net::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
-    /// Events that were due while their process was stopped. They happen when the process continues.
+    /// Events that were due while their process was stopped. They happen when the process
+    /// continues.
     postponed: BTreeMap<Endpoint, Vec<ModelEvent>>,
     availability_version: u64,
 }
@@ -116,7 +119,8 @@ impl Kafka {
         self.events.next_at()
     }
 
-    /// Processes all events that are due up to and including `now`. An earlier `now` than before changes nothing.
+    /// Processes all events that are due up to and including `now`. An earlier `now` than before
+    /// changes nothing.
     pub fn advance(&mut self, now: Timestamp) {
         while self.next_due().is_some_and(|at| at <= now) {
             if let Some((at, event)) = self.events.pop() {
@@ -127,24 +131,25 @@ impl Kafka {
         self.now = self.now.max(now);
     }
 
-    /// Opens a connection. `ClientEvent::Opened` or `ClientEvent::Refused` follows, or nothing if the path is frozen.
+    /// Opens a connection. `ClientEvent::Opened` or `ClientEvent::Refused` follows, or nothing if
+    /// the path is frozen.
     ///
-    /// A stopped process still accepts connections, because its kernel does. An open connection with the same ID is
-    /// closed first.
+    /// A stopped process still accepts connections, because its kernel does. An open connection
+    /// with the same ID is closed first.
     pub fn connect(&mut self, now: Timestamp, connection_id: ConnectionId) -> CallId {
         self.advance(now);
         self.open_connection(connection_id)
     }
 
-    /// Closes a connection on the client's side. The client gets no more events from it, but requests on their way may
-    /// still take effect.
+    /// Closes a connection on the client's side. The client gets no more events from it, but
+    /// requests on their way may still take effect.
     pub fn close(&mut self, now: Timestamp, connection_id: ConnectionId) {
         self.advance(now);
         self.close_connection(connection_id);
     }
 
-    /// Sends a request, and opens the connection first if necessary. The client gets an answer, a refused or closed
-    /// connection, or nothing.
+    /// Sends a request, and opens the connection first if necessary. The client gets an answer, a
+    /// refused or closed connection, or nothing.
     pub fn send_request(
         &mut self,
         now: Timestamp,
@@ -155,7 +160,8 @@ impl Kafka {
         self.transmit(connection_id, request.into())
     }
 
-    /// Takes the deliveries since the last call. Some may arrive later than now: see `Delivery::at`.
+    /// Takes the deliveries since the last call. Some may arrive later than now: see
+    /// `Delivery::at`.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         std::mem::take(&mut self.deliveries)
     }
@@ -167,7 +173,10 @@ impl Kafka {
         self.check_fault(fault)?;
         self.advance(now);
         self.bump_availability_version();
-        fault.targets.iter().for_each(|target| self.apply_fault(fault.kind, *target));
+        fault
+            .targets
+            .iter()
+            .for_each(|target| self.apply_fault(fault.kind, *target));
         Ok(())
     }
 
@@ -178,7 +187,10 @@ impl Kafka {
         self.check_fault(fault)?;
         self.advance(now);
         self.bump_availability_version();
-        fault.targets.iter().for_each(|target| self.heal_fault(fault.kind, *target));
+        fault
+            .targets
+            .iter()
+            .for_each(|target| self.heal_fault(fault.kind, *target));
         Ok(())
     }
 
@@ -187,8 +199,9 @@ impl Kafka {
         Truth { kafka: self }
     }
 
-    /// Returns a number that changes whenever clients may have gained or lost access to a partition. If it is the same
-    /// as before, the write outages are the same too, except that some end by themselves (`WriteOutage::until`).
+    /// Returns a number that changes whenever clients may have gained or lost access to a
+    /// partition. If it is the same as before, the write outages are the same too, except that some
+    /// end by themselves (`WriteOutage::until`).
     pub(crate) fn availability_version(&self) -> u64 {
         self.availability_version
     }
@@ -201,13 +214,19 @@ impl Kafka {
         match event {
             ModelEvent::ControllerTask(epoch, task) => self.run_controller_task(epoch, task),
             ModelEvent::ElectController => self.elect_controller(),
-            ModelEvent::ControllerStarted(id, incarnation) => self.finish_controller_start(id, incarnation),
-            ModelEvent::BrokerTask(broker, incarnation, task) => self.run_broker_task(broker, incarnation, task),
+            ModelEvent::ControllerStarted(id, incarnation) => {
+                self.finish_controller_start(id, incarnation)
+            }
+            ModelEvent::BrokerTask(broker, incarnation, task) => {
+                self.run_broker_task(broker, incarnation, task)
+            }
             ModelEvent::ConnectArrived(socket) => self.accept_connection(socket),
             ModelEvent::RequestArrived(socket) => self.receive_request(socket),
             ModelEvent::AnswerReady(socket, answer) => self.finish_request(socket, answer),
             ModelEvent::RequestForwarded(forwarded) => self.execute_forwarded(forwarded),
-            ModelEvent::ControllerAnswered(epoch, forwarded, answer) => self.return_answer(epoch, forwarded, answer),
+            ModelEvent::ControllerAnswered(epoch, forwarded, answer) => {
+                self.return_answer(epoch, forwarded, answer)
+            }
         }
     }
 
@@ -223,10 +242,18 @@ impl Kafka {
     }
 
     fn run_broker_task(&mut self, id: BrokerId, incarnation: IncarnationId, task: BrokerTask) {
-        match self.brokers.get(&id).filter(|broker| broker.incarnation == incarnation).map(|broker| broker.process) {
+        match self
+            .brokers
+            .get(&id)
+            .filter(|broker| broker.incarnation == incarnation)
+            .map(|broker| broker.process)
+        {
             Some(ProcessState::Running) => {}
             Some(ProcessState::Stopped) => {
-                self.postpone(Endpoint::Broker(id), ModelEvent::BrokerTask(id, incarnation, task));
+                self.postpone(
+                    Endpoint::Broker(id),
+                    ModelEvent::BrokerTask(id, incarnation, task),
+                );
                 return;
             }
             Some(ProcessState::Dead) | None => return,
@@ -271,7 +298,10 @@ impl Kafka {
     }
 
     fn schedule_controller_task(&mut self, after: Duration, task: ControllerTask) {
-        self.schedule_at(self.now.plus(after), ModelEvent::ControllerTask(self.quorum_epoch, task));
+        self.schedule_at(
+            self.now.plus(after),
+            ModelEvent::ControllerTask(self.quorum_epoch, task),
+        );
     }
 
     fn random_time(&mut self, range: timing::Range) -> Timestamp {
@@ -279,7 +309,8 @@ impl Kafka {
         self.now.plus(span)
     }
 
-    /// Returns a partition, even a deleted one. Brokers that do not know about the deletion still host it.
+    /// Returns a partition, even a deleted one. Brokers that do not know about the deletion still
+    /// host it.
     fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
         self.partitions.get(index.0)
     }
@@ -292,13 +323,19 @@ impl Kafka {
         self.partition_mut(index)?.replica_mut(id)
     }
 
-    fn leader_state_mut(&mut self, index: PartitionIndex, id: BrokerId) -> Option<&mut LeaderState> {
+    fn leader_state_mut(
+        &mut self,
+        index: PartitionIndex,
+        id: BrokerId,
+    ) -> Option<&mut LeaderState> {
         self.replica_mut(index, id)?.leader_state.as_deref_mut()
     }
 
     /// Returns whether a broker is registered, unfenced and not shutting down.
     fn is_active(&self, id: BrokerId) -> bool {
-        self.registrations.get(&id).is_some_and(BrokerRegistration::is_active)
+        self.registrations
+            .get(&id)
+            .is_some_and(BrokerRegistration::is_active)
     }
 
     fn existing_partition(&self, index: PartitionIndex) -> Option<&Partition> {
@@ -309,17 +346,31 @@ impl Kafka {
     fn index_at_broker(&self, id: BrokerId, partition: PartitionId) -> Option<PartitionIndex> {
         let hosted_index = || {
             let mut hosted = self.brokers.get(&id)?.hosted.iter();
-            hosted.find(|index| self.partition(**index).is_some_and(|candidate| candidate.id == partition))
+            hosted.find(|index| {
+                self.partition(**index)
+                    .is_some_and(|candidate| candidate.id == partition)
+            })
         };
-        self.catalogue.partitions.get(&partition).or_else(hosted_index).copied()
+        self.catalogue
+            .partitions
+            .get(&partition)
+            .or_else(hosted_index)
+            .copied()
     }
 
     fn hosted(&self, id: BrokerId) -> Vec<PartitionIndex> {
-        self.brokers.get(&id).map(|broker| broker.hosted.iter().copied().collect()).unwrap_or_default()
+        self.brokers
+            .get(&id)
+            .map(|broker| broker.hosted.iter().copied().collect())
+            .unwrap_or_default()
     }
 
     fn min_isr(&self, partition: &Partition) -> u16 {
-        let own = self.catalogue.topics.get(&partition.id.topic).and_then(|topic| topic.min_isr);
+        let own = self
+            .catalogue
+            .topics
+            .get(&partition.id.topic)
+            .and_then(|topic| topic.min_isr);
         own.unwrap_or(self.settings.min_isr)
     }
 

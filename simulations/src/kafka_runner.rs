@@ -1,5 +1,5 @@
-//! Runs the production code for Kafka in a simulated process: continues its tasks, passes their calls to the simulated
-//! cluster, and passes the answers back.
+//! Runs the production code for Kafka in a simulated process: continues its tasks, passes their
+//! calls to the simulated cluster, and passes the answers back.
 
 #[cfg(test)]
 mod tests;
@@ -17,14 +17,18 @@ use kafka_protocol::ResponseError;
 use super::executor::Executor;
 use super::injected_bug::InjectedBug;
 use super::kafka::fast_failover::{cancelled_partitions, failover_partitions};
-use super::kafka::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
+use super::kafka::protocol::{
+    Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+};
 use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_core::kafka::Applied;
 use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender};
+use tanist_core::kafka::{
+    CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
+};
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, Listener, Term};
 use tanist_model::plan::{Action, Step};
@@ -77,7 +81,11 @@ struct WaitingCall {
 impl KafkaRunner {
     pub(crate) fn new(brokers: Vec<BrokerId>, intervals: PollIntervals, bug: InjectedBug) -> Self {
         let (sender, calls) = mpsc::channel();
-        let client = Client::new(SimulatedNetwork::new(brokers, sender), intervals, Listener::clients());
+        let client = Client::new(
+            SimulatedNetwork::new(brokers, sender),
+            intervals,
+            Listener::clients(),
+        );
         Self {
             actuator: Arc::new(StepSender::new(Arc::clone(&client))),
             client,
@@ -97,13 +105,22 @@ impl KafkaRunner {
     pub(crate) fn start(&mut self, context: &mut ProcessContext<'_>) {
         let actuator = Arc::clone(&self.actuator);
         self.client.start_probes();
-        self.client.network.spawn(async move { actuator.keep_connected().await }.boxed());
+        self.client
+            .network
+            .spawn(async move { actuator.keep_connected().await }.boxed());
         self.run(context);
     }
 
     pub(crate) fn set_role(&self, role: NodeRole) {
-        let term = if let NodeRole::Leader(term) = role { term.0 } else { 0 };
-        self.client.network.leading_term.store(term, Ordering::Relaxed);
+        let term = if let NodeRole::Leader(term) = role {
+            term.0
+        } else {
+            0
+        };
+        self.client
+            .network
+            .leading_term
+            .store(term, Ordering::Relaxed);
     }
 
     pub(crate) fn apply(
@@ -117,12 +134,19 @@ impl KafkaRunner {
         if self.bug == InjectedBug::SkipsPreflight {
             self.planned = Arc::new(planned_topology(&step));
         }
-        let within = if self.bug == InjectedBug::SendsAfterLease { within + LEASE_OVERRUN } else { within };
+        let within = if self.bug == InjectedBug::SendsAfterLease {
+            within + LEASE_OVERRUN
+        } else {
+            within
+        };
         let (actuator, bug) = (Arc::clone(&self.actuator), self.bug);
         self.tasks.spawn(operation.0, async move {
             let mut result = match step.action {
                 Action::Isolate { .. } => Applied {
-                    result: Ok(StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() }),
+                    result: Ok(StepStatus::Done {
+                        applied: PartitionSet::default(),
+                        refused: Vec::new(),
+                    }),
                     open_request: None,
                 },
                 _ => actuator.apply(&step, term, within).await,
@@ -130,7 +154,10 @@ impl KafkaRunner {
             if bug == InjectedBug::ForgetsOpenRequests {
                 result.open_request = None;
             }
-            Some(Event::StepFinished { operation, result: StepResult::new(&step, result) })
+            Some(Event::StepFinished {
+                operation,
+                result: StepResult::new(&step, result),
+            })
         });
         self.run(context);
     }
@@ -143,7 +170,10 @@ impl KafkaRunner {
     ) {
         let actuator = Arc::clone(&self.actuator);
         self.tasks.spawn(operation.0, async move {
-            Some(Event::ReadBack { operation, result: actuator.read_back(&excluded).await })
+            Some(Event::ReadBack {
+                operation,
+                result: actuator.read_back(&excluded).await,
+            })
         });
         self.run(context);
     }
@@ -157,17 +187,30 @@ impl KafkaRunner {
         }
     }
 
-    /// Ends the calls whose time is over. Only steps have timers for this, so call it with each tick.
+    /// Ends the calls whose time is over. Only steps have timers for this, so call it with each
+    /// tick.
     pub(crate) fn expire_calls(&mut self, context: &mut ProcessContext<'_>) {
         let now = context.now();
-        for (_, late) in self.waiting.extract_if(.., |_, call| call.deadline <= now).collect::<Vec<_>>() {
+        for (_, late) in self
+            .waiting
+            .extract_if(.., |_, call| call.deadline <= now)
+            .collect::<Vec<_>>()
+        {
             // Other calls may still get an answer on this connection.
-            if !self.waiting.values().any(|other| other.connection == late.connection) {
+            if !self
+                .waiting
+                .values()
+                .any(|other| other.connection == late.connection)
+            {
                 self.close(context, late.connection, Cause::Closed);
             } else if let Some(connection) = self.connections.get_mut(&late.connection) {
                 connection.usable = None;
             }
-            let cause = if late.is_request { Cause::NoAnswer(late.within) } else { Cause::ConnectTimedOut };
+            let cause = if late.is_request {
+                Cause::NoAnswer(late.within)
+            } else {
+                Cause::ConnectTimedOut
+            };
             self.fail(late, cause);
         }
         self.run(context);
@@ -177,22 +220,36 @@ impl KafkaRunner {
         let call = delivery.call;
         let answered = match delivery.event {
             ClientEvent::Opened => (Reply::Done.into(), None),
-            ClientEvent::Answered { answer, throttle_time } => match (*answer, self.bug) {
+            ClientEvent::Answered {
+                answer,
+                throttle_time,
+            } => match (*answer, self.bug) {
                 (Answer::ApiVersions(_), InjectedBug::TrustsEveryRelease) => {
                     (Answer::ApiVersions(KafkaRelease::V4_4), throttle_time)
                 }
                 (answer, _) => (answer, throttle_time),
             },
             lost @ (ClientEvent::Refused | ClientEvent::Closed) => {
-                let cause = if lost == ClientEvent::Refused { Cause::ConnectionRefused } else { Cause::Closed };
-                if let Some((number, _)) = self.connections.iter().find(|(_, open)| open.opened_by == call) {
+                let cause = if lost == ClientEvent::Refused {
+                    Cause::ConnectionRefused
+                } else {
+                    Cause::Closed
+                };
+                if let Some((number, _)) = self
+                    .connections
+                    .iter()
+                    .find(|(_, open)| open.opened_by == call)
+                {
                     self.close(context, *number, cause);
                 }
                 return self.run(context);
             }
         };
         // The task may not need the answer any more.
-        let _ = self.waiting.remove(&call).map(|waiting| waiting.done.send(Ok(answered)));
+        let _ = self
+            .waiting
+            .remove(&call)
+            .map(|waiting| waiting.done.send(Ok(answered)));
         self.run(context);
     }
 
@@ -202,19 +259,27 @@ impl KafkaRunner {
 
     /// Returns the number of calls whose result is still wanted.
     pub(crate) fn pending_requests(&self) -> usize {
-        self.waiting.values().filter(|waiting| !waiting.done.is_canceled()).count()
+        self.waiting
+            .values()
+            .filter(|waiting| !waiting.done.is_canceled())
+            .count()
     }
 
     /// Continues all tasks until they wait for Kafka or for time to pass.
     pub(crate) fn run(&mut self, context: &mut ProcessContext<'_>) {
-        self.client.network.now.store(context.now().0, Ordering::Relaxed);
+        self.client
+            .network
+            .now
+            .store(context.now().0, Ordering::Relaxed);
         // New calls belong to the task that was polled last.
         let mut task = FIRST_PROBE_TASK;
         loop {
             while let Ok(call) = self.calls.try_recv() {
                 self.start_call(context, OperationId(task), call);
             }
-            let Some((polled, result)) = self.tasks.poll_next() else { return };
+            let Some((polled, result)) = self.tasks.poll_next() else {
+                return;
+            };
             task = polled;
             if let Poll::Ready(event) = result {
                 self.results.extend(event);
@@ -239,26 +304,59 @@ impl KafkaRunner {
                 self.tasks.spawn(id, task.map(|()| None));
             }
             Call::Report(fact) => context.facts.push(fact),
-            Call::Open { purpose: Purpose::SignOfLife, .. } if self.bug == InjectedBug::SkipsPreflight => {}
-            Call::Open { connection, broker, purpose, usable } => {
-                let is_free = |id: &ConnectionId| self.connections.values().all(|open| open.id != *id);
-                let ids = (0..=u8::MAX).map(|index| context.connection(Endpoint::Broker(broker), index));
-                let Some(id) = ids.into_iter().find(is_free) else { return };
+            Call::Open {
+                purpose: Purpose::SignOfLife,
+                ..
+            } if self.bug == InjectedBug::SkipsPreflight => {}
+            Call::Open {
+                connection,
+                broker,
+                purpose,
+                usable,
+            } => {
+                let is_free =
+                    |id: &ConnectionId| self.connections.values().all(|open| open.id != *id);
+                let ids =
+                    (0..=u8::MAX).map(|index| context.connection(Endpoint::Broker(broker), index));
+                let Some(id) = ids.into_iter().find(is_free) else {
+                    return;
+                };
                 let opened_by = context.connect(id);
                 self.connections.insert(
                     connection,
-                    OpenConnection { id, purpose, opened_by, usable: Some(usable), on_close: None },
+                    OpenConnection {
+                        id,
+                        purpose,
+                        opened_by,
+                        usable: Some(usable),
+                        on_close: None,
+                    },
                 );
             }
-            Call::Send { connection, request, within, done } => {
-                let Some(&OpenConnection { id, purpose, opened_by, usable: Some(_), .. }) =
-                    self.connections.get(&connection)
+            Call::Send {
+                connection,
+                request,
+                within,
+                done,
+            } => {
+                let Some(&OpenConnection {
+                    id,
+                    purpose,
+                    opened_by,
+                    usable: Some(_),
+                    ..
+                }) = self.connections.get(&connection)
                 else {
                     return;
                 };
                 let is_request = request.is_some();
-                let closes_early = self.bug == InjectedBug::ClosesBeforeCancel && purpose == Purpose::Steps;
-                let within = if closes_early { within.min(PLAN_VALID_FOR) } else { within };
+                let closes_early =
+                    self.bug == InjectedBug::ClosesBeforeCancel && purpose == Purpose::Steps;
+                let within = if closes_early {
+                    within.min(PLAN_VALID_FOR)
+                } else {
+                    within
+                };
                 let call = match request {
                     None => opened_by,
                     Some(ClusterRequest::Shared(request)) if purpose == Purpose::Steps => {
@@ -270,7 +368,17 @@ impl KafkaRunner {
                     Some(request) => context.request(id, request),
                 };
                 let deadline = context.now().plus(within);
-                self.waiting.insert(call, WaitingCall { connection, purpose, is_request, within, deadline, done });
+                self.waiting.insert(
+                    call,
+                    WaitingCall {
+                        connection,
+                        purpose,
+                        is_request,
+                        within,
+                        deadline,
+                        done,
+                    },
+                );
             }
             Call::AwaitClose(connection, sender) => {
                 if let Some(open) = self.connections.get_mut(&connection) {
@@ -292,7 +400,11 @@ impl KafkaRunner {
         let request = self.inject_bug(request);
         let call = context.request(connection, request.clone());
         if request.is_change() {
-            context.notify_checks(CheckEvent::ChangeRequestSent { operation, call, request: Box::new(request) });
+            context.notify_checks(CheckEvent::ChangeRequestSent {
+                operation,
+                call,
+                request: Box::new(request),
+            });
         }
         context.schedule(within, ProcessInput::KafkaTimer(self.new_id()));
         call
@@ -300,17 +412,32 @@ impl KafkaRunner {
 
     /// Closes a connection, and tells all tasks that wait for it.
     fn close(&mut self, context: &mut ProcessContext<'_>, connection: u64, cause: Cause) {
-        let Some(open) = self.connections.remove(&connection) else { return };
+        let Some(open) = self.connections.remove(&connection) else {
+            return;
+        };
         context.close(open.id);
-        for (_, lost) in self.waiting.extract_if(.., |_, call| call.connection == connection).collect::<Vec<_>>() {
+        for (_, lost) in self
+            .waiting
+            .extract_if(.., |_, call| call.connection == connection)
+            .collect::<Vec<_>>()
+        {
             self.fail(lost, cause);
         }
     }
 
     fn fail(&self, call: WaitingCall, cause: Cause) {
-        let is_resent = self.bug == InjectedBug::ResendsUnanswered && call.purpose == Purpose::Steps;
-        let message = if call.is_request { "a broker did not answer" } else { "a broker did not accept a connection" };
-        let error = CallError { cause, may_have_arrived: call.is_request && !is_resent, message: message.to_owned() };
+        let is_resent =
+            self.bug == InjectedBug::ResendsUnanswered && call.purpose == Purpose::Steps;
+        let message = if call.is_request {
+            "a broker did not answer"
+        } else {
+            "a broker did not accept a connection"
+        };
+        let error = CallError {
+            cause,
+            may_have_arrived: call.is_request && !is_resent,
+            message: message.to_owned(),
+        };
         // The task may not wait any more.
         let _ = call.done.send(Err(error));
     }
@@ -319,15 +446,31 @@ impl KafkaRunner {
     fn inject_bug(&self, request: Request) -> Request {
         match (self.bug, request) {
             (InjectedBug::UncleanElections, Request::ElectLeaders { partitions, .. }) => {
-                Request::ElectLeaders { kind: ElectionKind::Unclean, partitions }
+                Request::ElectLeaders {
+                    kind: ElectionKind::Unclean,
+                    partitions,
+                }
             }
-            (InjectedBug::DropsFailedReplica, Request::Reassign { mut reassignments, factor_change }) => {
+            (
+                InjectedBug::DropsFailedReplica,
+                Request::Reassign {
+                    mut reassignments,
+                    factor_change,
+                },
+            ) => {
                 reassignments.dedup_by_key(|reassignment| reassignment.partition);
-                Request::Reassign { reassignments, factor_change }
+                Request::Reassign {
+                    reassignments,
+                    factor_change,
+                }
             }
-            (InjectedBug::RisksTwoReplicas, mut request) if failover_partitions(&request).next().is_some() => {
+            (InjectedBug::RisksTwoReplicas, mut request)
+                if failover_partitions(&request).next().is_some() =>
+            {
                 if let Request::Reassign { reassignments, .. } = &mut request {
-                    reassignments.first_mut().and_then(|first| first.replicas.as_mut()?.pop());
+                    reassignments
+                        .first_mut()
+                        .and_then(|first| first.replicas.as_mut()?.pop());
                 }
                 request
             }
@@ -341,13 +484,16 @@ impl KafkaRunner {
             (InjectedBug::SkipsPreflight, Request::Metadata(topics)) if !topics.is_empty() => {
                 Some(Reply::Metadata(Arc::clone(&self.planned)))
             }
-            (InjectedBug::SkipsPreflight | InjectedBug::SkipsForwardCheck, Request::ListReassignments) => {
-                Some(Reply::Reassignments(BTreeMap::new()))
-            }
+            (
+                InjectedBug::SkipsPreflight | InjectedBug::SkipsForwardCheck,
+                Request::ListReassignments,
+            ) => Some(Reply::Reassignments(BTreeMap::new())),
             (
                 InjectedBug::SkipsForwardCheck | InjectedBug::SkipsReplicaCheck,
                 Request::CheckReplica { partition, .. },
-            ) => Some(Reply::PartitionResults([(*partition, Some(ResponseError::InvalidReplicationFactor))].into())),
+            ) => Some(Reply::PartitionResults(
+                [(*partition, Some(ResponseError::InvalidReplicationFactor))].into(),
+            )),
             (InjectedBug::KeepsRemovals, _) if cancelled_partitions(request).next().is_some() => {
                 Some(Reply::PartitionResults(BTreeMap::new()))
             }
@@ -361,7 +507,14 @@ fn planned_topology(step: &Step) -> Topology {
     let mut topology = Topology::default();
     for one in step.action.moves() {
         for id in one.partitions.iter() {
-            topology.topics.insert(id.topic, Topic { name: String::new(), internal: false, min_isr: None });
+            topology.topics.insert(
+                id.topic,
+                Topic {
+                    name: String::new(),
+                    internal: false,
+                    min_isr: None,
+                },
+            );
             let partition = Partition {
                 leader: one.leader,
                 leader_epoch: one.leader_epoch,

@@ -1,8 +1,8 @@
-//! The simulator: a model of Kafka, network, disks, clocks and operators, with simulated time and random numbers from
-//! one seed.
+//! The simulator: a model of Kafka, network, disks, clocks and operators, with simulated time and
+//! random numbers from one seed.
 //!
-//! The controller, the code that talks to Kafka and the Raft code in it are those of the program. Only the event loop is
-//! written again here.
+//! The controller, the code that talks to Kafka and the Raft code in it are those of the program.
+//! Only the event loop is written again here.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -1,5 +1,5 @@
-//! The simulated network between the Tanist nodes. Links can be slow, lose, repeat and reorder frames, or be cut in one
-//! or both directions.
+//! The simulated network between the Tanist nodes. Links can be slow, lose, repeat and reorder
+//! frames, or be cut in one or both directions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,11 +40,20 @@ pub(crate) struct Net {
 
 impl Net {
     pub(crate) fn new(rng: SimRng) -> Self {
-        Self { rng, faults: BTreeMap::new(), last_arrivals: BTreeMap::new() }
+        Self {
+            rng,
+            faults: BTreeMap::new(),
+            last_arrivals: BTreeMap::new(),
+        }
     }
 
     /// Returns when a frame arrives: never, once or twice.
-    pub(crate) fn send(&mut self, now: Timestamp, from: NodeId, to: NodeId) -> [Option<Timestamp>; 2] {
+    pub(crate) fn send(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        to: NodeId,
+    ) -> [Option<Timestamp>; 2] {
         let takes = self.rng.duration_in(FRAME_DELAY);
         let newest = self.last_arrivals.entry((from, to)).or_default();
         let Some(fault) = self.faults.get(&(from, to)) else {
@@ -56,11 +65,16 @@ impl Net {
         if fault.cut == Cut::Yes || self.rng.true_with_permille(u64::from(fault.loss_permille)) {
             return [None, None];
         }
-        let mut late = || now.plus(takes).plus(self.rng.duration_in((Duration::ZERO, fault.delay_max)));
+        let mut late = || {
+            now.plus(takes)
+                .plus(self.rng.duration_in((Duration::ZERO, fault.delay_max)))
+        };
         let first = late();
         let second = late();
         *newest = (*newest).max(first);
-        let twice = self.rng.true_with_permille(u64::from(fault.duplicate_permille));
+        let twice = self
+            .rng
+            .true_with_permille(u64::from(fault.duplicate_permille));
         [Some(first), twice.then_some(second)]
     }
 

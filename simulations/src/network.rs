@@ -1,5 +1,6 @@
-//! The network of a simulated node. It turns everything that the code in [`tanist_core::kafka`] waits for into a [`Call`], which
-//! the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries out.
+//! The network of a simulated node. It turns everything that the code in [`tanist_core::kafka`]
+//! waits for into a [`Call`], which the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries
+//! out.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +12,9 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
-use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
+use tanist_core::kafka::{
+    CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings,
+};
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ControllerId, Term};
 use tanist_model::observation::{
@@ -72,7 +75,13 @@ impl Drop for SimulatedConnection {
 impl SimulatedNetwork {
     pub(crate) fn new(bootstrap: Vec<BrokerId>, calls: mpsc::Sender<Call>) -> Self {
         let [last_connection, now, leading_term] = [0; 3].map(AtomicU64::new);
-        Self { bootstrap, calls, last_connection, now, leading_term }
+        Self {
+            bootstrap,
+            calls,
+            last_connection,
+            now,
+            leading_term,
+        }
     }
 
     fn start(&self, call: Call) {
@@ -87,17 +96,40 @@ impl SimulatedNetwork {
         within: Duration,
     ) -> Answered {
         let (done, answered) = oneshot::channel();
-        self.start(Call::Send { connection: connection.number, request, within, done });
-        answered
-            .await
-            .unwrap_or_else(|_| Err(CallError::not_sent(Cause::Closed, "the connection was closed".to_owned())))
+        self.start(Call::Send {
+            connection: connection.number,
+            request,
+            within,
+            done,
+        });
+        answered.await.unwrap_or_else(|_| {
+            Err(CallError::not_sent(
+                Cause::Closed,
+                "the connection was closed".to_owned(),
+            ))
+        })
     }
 
-    async fn ping(&self, connection: &SimulatedConnection, within: Duration) -> Result<Pong, CallError> {
+    async fn ping(
+        &self,
+        connection: &SimulatedConnection,
+        within: Duration,
+    ) -> Result<Pong, CallError> {
         let sent_at = self.now();
-        let (answer, throttled_for) = self.send(connection, Some(ClusterRequest::ApiVersions), within).await?;
-        let release = if let Answer::ApiVersions(release) = answer { release } else { KafkaRelease(0) };
-        Ok(Pong { sent_at, round_trip: self.now().since(sent_at), throttled_for, release })
+        let (answer, throttled_for) = self
+            .send(connection, Some(ClusterRequest::ApiVersions), within)
+            .await?;
+        let release = if let Answer::ApiVersions(release) = answer {
+            release
+        } else {
+            KafkaRelease(0)
+        };
+        Ok(Pong {
+            sent_at,
+            round_trip: self.now().since(sent_at),
+            throttled_for,
+            release,
+        })
     }
 }
 
@@ -122,17 +154,38 @@ impl Network for SimulatedNetwork {
             Peer::Broker(id) => id,
             Peer::Bootstrap(index) => self.bootstrap.get(index).copied().unwrap_or(BrokerId(0)),
         };
-        let (number, (sender, usable)) = (self.last_connection.fetch_add(1, Ordering::Relaxed), oneshot::channel());
-        let connection = SimulatedConnection { number, broker, usable: sender, calls: self.calls.clone() };
-        self.start(Call::Open { connection: number, broker, purpose, usable });
+        let (number, (sender, usable)) = (
+            self.last_connection.fetch_add(1, Ordering::Relaxed),
+            oneshot::channel(),
+        );
+        let connection = SimulatedConnection {
+            number,
+            broker,
+            usable: sender,
+            calls: self.calls.clone(),
+        };
+        self.start(Call::Open {
+            connection: number,
+            broker,
+            purpose,
+            usable,
+        });
         self.send(&connection, None, within).await?;
         match self.ping(&connection, within).await {
             Ok(greeting) => Ok((connection, greeting)),
             // The broker has accepted the connection and closed it before the first answer.
-            Err(CallError { cause: Cause::Closed, message, .. }) => {
-                Err(CallError::not_sent(Cause::Other(ProbeError::ConnectionLimit), message))
-            }
-            Err(error) => Err(CallError { may_have_arrived: false, ..error }),
+            Err(CallError {
+                cause: Cause::Closed,
+                message,
+                ..
+            }) => Err(CallError::not_sent(
+                Cause::Other(ProbeError::ConnectionLimit),
+                message,
+            )),
+            Err(error) => Err(CallError {
+                may_have_arrived: false,
+                ..error
+            }),
         }
     }
 
@@ -142,8 +195,11 @@ impl Network for SimulatedNetwork {
         request: Request,
         within: Duration,
     ) -> Result<Reply, CallError> {
-        let (broker, sent_at, wants_topics) =
-            (connection.broker, self.now(), matches!(request, Request::TopicSettings(_)));
+        let (broker, sent_at, wants_topics) = (
+            connection.broker,
+            self.now(),
+            matches!(request, Request::TopicSettings(_)),
+        );
         let mut led_partitions = Vec::new();
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
@@ -158,37 +214,72 @@ impl Network for SimulatedNetwork {
             Request::BrokerSettings | Request::TopicSettings(_) => ClusterRequest::DescribeConfigs,
             other => other.into(),
         };
-        Ok(match self.send(connection, Some(request), within).await?.0 {
-            // A real client knows this from the greeting, and sends nothing.
-            Answer::Error(code @ ResponseError::UnsupportedVersion) => {
-                return Err(CallError::not_sent(Cause::Other(ProbeError::Unsupported), code.to_string()));
-            }
-            Answer::Error(code) => return Err(CallError::sent(Cause::Kafka(code), code.to_string())),
-            Answer::Reply(reply) => reply,
-            Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
-            Answer::Offsets { log_ends, mut high_watermarks } => {
-                high_watermarks.retain(|id, _| led_partitions.binary_search(id).is_ok());
-                let log_ends = log_ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
-                Reply::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks })
-            }
-            Answer::LogDirs(dirs) => {
-                let dir = LogDirState {
-                    path: "/data".to_owned(),
-                    offline: false,
-                    volume_bytes: None,
-                    cordoned: dirs.cordoned,
-                };
-                let (replica_bytes, replica_dirs) = (dirs.replica_bytes, BTreeMap::new());
-                Reply::LogDirs(LogDirsReading { broker, sent_at, dirs: vec![dir], replica_bytes, replica_dirs })
-            }
-            Answer::Configs { topic_throttles: effective, min_isr, .. } if wants_topics => {
-                Reply::TopicSettings(TopicSettings { effective, own: BTreeMap::new(), min_isr })
-            }
-            Answer::Configs { broker_throttles: own, .. } => {
-                Reply::BrokerSettings(BrokerSettings { effective: own.clone(), own, shared: BTreeMap::new() })
-            }
-            _ => Reply::Done,
-        })
+        Ok(
+            match self.send(connection, Some(request), within).await?.0 {
+                // A real client knows this from the greeting, and sends nothing.
+                Answer::Error(code @ ResponseError::UnsupportedVersion) => {
+                    return Err(CallError::not_sent(
+                        Cause::Other(ProbeError::Unsupported),
+                        code.to_string(),
+                    ));
+                }
+                Answer::Error(code) => {
+                    return Err(CallError::sent(Cause::Kafka(code), code.to_string()));
+                }
+                Answer::Reply(reply) => reply,
+                Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
+                Answer::Offsets {
+                    log_ends,
+                    mut high_watermarks,
+                } => {
+                    high_watermarks.retain(|id, _| led_partitions.binary_search(id).is_ok());
+                    let log_ends = log_ends
+                        .into_iter()
+                        .filter_map(|(id, end)| Some((id, end.ok()?)))
+                        .collect();
+                    Reply::Offsets(OffsetsReading {
+                        broker,
+                        sent_at,
+                        log_ends,
+                        high_watermarks,
+                    })
+                }
+                Answer::LogDirs(dirs) => {
+                    let dir = LogDirState {
+                        path: "/data".to_owned(),
+                        offline: false,
+                        volume_bytes: None,
+                        cordoned: dirs.cordoned,
+                    };
+                    let (replica_bytes, replica_dirs) = (dirs.replica_bytes, BTreeMap::new());
+                    Reply::LogDirs(LogDirsReading {
+                        broker,
+                        sent_at,
+                        dirs: vec![dir],
+                        replica_bytes,
+                        replica_dirs,
+                    })
+                }
+                Answer::Configs {
+                    topic_throttles: effective,
+                    min_isr,
+                    ..
+                } if wants_topics => Reply::TopicSettings(TopicSettings {
+                    effective,
+                    own: BTreeMap::new(),
+                    min_isr,
+                }),
+                Answer::Configs {
+                    broker_throttles: own,
+                    ..
+                } => Reply::BrokerSettings(BrokerSettings {
+                    effective: own.clone(),
+                    own,
+                    shared: BTreeMap::new(),
+                }),
+                _ => Reply::Done,
+            },
+        )
     }
 
     fn is_open(&self, connection: &SimulatedConnection) -> bool {
@@ -228,9 +319,19 @@ impl Network for SimulatedNetwork {
 }
 
 fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
-    let voters = quorum.voters.iter().map(|(ControllerId(id), position)| (BrokerId(*id), position.log_end));
-    let positions = quorum.observers.iter().map(|(id, position)| (*id, position.log_end)).chain(voters);
-    let fetched = quorum.voters.iter().map(|(id, position)| (*id, Some(position.fetched_ago)));
+    let voters = quorum
+        .voters
+        .iter()
+        .map(|(ControllerId(id), position)| (BrokerId(*id), position.log_end));
+    let positions = quorum
+        .observers
+        .iter()
+        .map(|(id, position)| (*id, position.log_end))
+        .chain(voters);
+    let fetched = quorum
+        .voters
+        .iter()
+        .map(|(id, position)| (*id, Some(position.fetched_ago)));
     let silent = quorum.silent_voters.iter().map(|id| (*id, None));
     QuorumReading {
         sent_at,
@@ -238,7 +339,12 @@ fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
         controller_epoch: quorum.epoch,
         high_watermark: quorum.high_watermark,
         controller_log_end: quorum.log_end,
-        log_ends: positions.chain([(BrokerId(quorum.leader.0), quorum.log_end)]).collect(),
-        voters: fetched.chain(silent).chain([(quorum.leader, Some(Duration::ZERO))]).collect(),
+        log_ends: positions
+            .chain([(BrokerId(quorum.leader.0), quorum.log_end)])
+            .collect(),
+        voters: fetched
+            .chain(silent)
+            .chain([(quorum.leader, Some(Duration::ZERO))])
+            .collect(),
     }
 }

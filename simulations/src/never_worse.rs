@@ -1,7 +1,9 @@
-//! Check S16: compares what producers experience in a world with Tanist, and in the same world with Kafka alone.
+//! Check S16: compares what producers experience in a world with Tanist, and in the same world with
+//! Kafka alone.
 //!
-//! It needs no list of mistakes. Each written partition is compared with itself, so a gain on one partition never excuses harm
-//! to another. Check S10 covers replicas, because Kafka alone never removes one.
+//! It needs no list of mistakes. Each written partition is compared with itself, so a gain on one
+//! partition never excuses harm to another. Check S10 covers replicas, because Kafka alone never
+//! removes one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,15 +17,17 @@ use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 
-/// The allowance for each new leader epoch of a partition. A follower that asks its leader too early waits for this long
-/// (`replica.fetch.backoff.ms`). While brokers apply metadata late, their delay is added.
+/// The allowance for each new leader epoch of a partition. A follower that asks its leader too
+/// early waits for this long (`replica.fetch.backoff.ms`). While brokers apply metadata late, their
+/// delay is added.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Smaller differences are not clear. The two runs draw other random numbers, so a broker is fenced or started some seconds
-/// sooner or later.
+/// Smaller differences are not clear. The two runs draw other random numbers, so a broker is fenced
+/// or started some seconds sooner or later.
 const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 
-/// Tanist reads the settings and the growth of the logs every 30 s, and needs both to judge a throttle.
+/// Tanist reads the settings and the growth of the logs every 30 s, and needs both to judge a
+/// throttle.
 const THROTTLE_KNOWN_AFTER: Duration = Duration::from_secs(60);
 
 /// The guard lets a plan lose this many acks=1 records of a topic.
@@ -45,13 +49,14 @@ pub(crate) struct Experience<'a> {
 pub(crate) struct Interventions {
     /// When plans have begun that name each partition, oldest first.
     planned_at: BTreeMap<PartitionId, Vec<Timestamp>>,
-    /// When each plan has begun, except for those that changed nothing. Before the first, the two runs differ only by chance.
+    /// When each plan has begun, except for those that changed nothing. Before the first, the two
+    /// runs differ only by chance.
     effective_plans: Vec<Timestamp>,
     isolations: Vec<(BrokerId, Timestamp)>,
     /// When other tools have set replication throttles.
     pub(crate) throttled_at: Vec<Timestamp>,
-    /// When a person first changed the cluster, or approved a step that cannot be undone. From then on, the two runs have
-    /// different clusters.
+    /// When a person first changed the cluster, or approved a step that cannot be undone. From then
+    /// on, the two runs have different clusters.
     cluster_changed_at: Option<Timestamp>,
     has_approved_failover: bool,
 }
@@ -61,17 +66,23 @@ impl Interventions {
         if matches!(&record.body, Body::Outcome(outcome) if outcome.changed_nothing()) {
             self.effective_plans.pop();
         }
-        let Body::Decided(decision) = &record.body else { return };
-        let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) else { return };
+        let Body::Decided(decision) = &record.body else {
+            return;
+        };
+        let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) else {
+            return;
+        };
 
         self.effective_plans.push(now);
-        self.isolations.extend(plan.isolated_broker().map(|broker| (broker, now)));
+        self.isolations
+            .extend(plan.isolated_broker().map(|broker| (broker, now)));
         for id in plan.partitions_in_undo() {
             self.planned_at.entry(id).or_default().push(now);
         }
 
         let is_approved = matches!(decision.ruling, Some(GuardRuling::NeedsApproval { .. }));
-        let is_requested = matches!(&plan.origin, Origin::Change { by, .. } if *by != Actor::Tanist);
+        let is_requested =
+            matches!(&plan.origin, Origin::Change { by, .. } if *by != Actor::Tanist);
         if is_requested || is_approved && plan.risk > Risk::Reversible {
             self.cluster_changed_at.get_or_insert(now);
         }
@@ -81,12 +92,18 @@ impl Interventions {
     /// Returns whether the partition's last plan came before Tanist could know of a throttle.
     fn has_missed_throttle(&self, id: &PartitionId, at: Timestamp) -> bool {
         self.last_plan_for(id, at).is_some_and(|planned_at| {
-            self.throttled_at.iter().any(|set_at| *set_at <= at && planned_at < set_at.plus(THROTTLE_KNOWN_AFTER))
+            self.throttled_at
+                .iter()
+                .any(|set_at| *set_at <= at && planned_at < set_at.plus(THROTTLE_KNOWN_AFTER))
         })
     }
 
     fn last_plan_for(&self, id: &PartitionId, until: Timestamp) -> Option<Timestamp> {
-        self.planned_at.get(id)?.iter().copied().rfind(|at| *at <= until)
+        self.planned_at
+            .get(id)?
+            .iter()
+            .copied()
+            .rfind(|at| *at <= until)
     }
 }
 
@@ -101,10 +118,12 @@ pub enum Verdict {
     WorseByLaterFault,
     /// Worse only because an elected broker had a fault that shows only while it leads.
     WorseByHiddenFault,
-    /// Worse only because an isolated broker had to start again, while with Kafka alone it just went on.
+    /// Worse only because an isolated broker had to start again, while with Kafka alone it just
+    /// went on.
     WorseByIsolation,
-    /// Worse only while a throttled replica was joining the ISR. Which partitions that hits is chance, also with Kafka alone.
-    /// Or a throttle that was too new for Tanist to know has held a follower back.
+    /// Worse only while a throttled replica was joining the ISR. Which partitions that hits is
+    /// chance, also with Kafka alone. Or a throttle that was too new for Tanist to know has held a
+    /// follower back.
     WorseByThrottle,
     /// Worse only after a person has changed the cluster.
     WorseAfterPerson,
@@ -120,7 +139,8 @@ pub struct OutageComparison {
     /// For how long all written partitions together have refused writes.
     pub refused_with_tanist: Duration,
     pub refused_with_kafka_alone: Duration,
-    /// The acks=1 records that only the run with Tanist has lost, by whether a person had approved a failover or a change.
+    /// The acks=1 records that only the run with Tanist has lost, by whether a person had approved
+    /// a failover or a change.
     pub acks_one_lost_within_limit: u64,
     pub acks_one_lost_with_approval: u64,
 }
@@ -131,7 +151,8 @@ struct RefusedTimes {
     with_tanist: Duration,
     kafka_alone: Duration,
     allowance: Duration,
-    /// The parts of `with_tanist` that are counted apart. Kafka alone accepted writes in these times.
+    /// The parts of `with_tanist` that are counted apart. Kafka alone accepted writes in these
+    /// times.
     later_fault: Duration,
     hidden_fault: Duration,
     isolation: Duration,
@@ -141,27 +162,43 @@ struct RefusedTimes {
 
 pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> OutageComparison {
     let mut judgement = OutageComparison::default();
-    for id in with_tanist.history.keys().filter(|id| kafka_alone.history.contains_key(id)) {
+    for id in with_tanist
+        .history
+        .keys()
+        .filter(|id| kafka_alone.history.contains_key(id))
+    {
         let times = refused_times(id, with_tanist, kafka_alone);
         judgement.refused_with_tanist += times.with_tanist;
         judgement.refused_with_kafka_alone += times.kafka_alone;
         judgement.verdict = judgement.verdict.max(times.verdict());
         if times.verdict() == Verdict::Worse {
-            let RefusedTimes { with_tanist, kafka_alone, allowance, .. } = times;
+            let RefusedTimes {
+                with_tanist,
+                kafka_alone,
+                allowance,
+                ..
+            } = times;
             judgement.harm = Some(format!(
-                "p{} refused writes for {with_tanist:?}, and for {kafka_alone:?} with Kafka alone (allowance: {allowance:?})",
+                "p{} refused writes for {with_tanist:?}, and for {kafka_alone:?} with Kafka \
+                 alone (allowance: {allowance:?})",
                 id.number
             ));
         }
     }
 
-    let acks_one = with_tanist.lost_acks_one.saturating_sub(kafka_alone.lost_acks_one);
-    if with_tanist.interventions.has_approved_failover || with_tanist.interventions.cluster_changed_at.is_some() {
+    let acks_one = with_tanist
+        .lost_acks_one
+        .saturating_sub(kafka_alone.lost_acks_one);
+    if with_tanist.interventions.has_approved_failover
+        || with_tanist.interventions.cluster_changed_at.is_some()
+    {
         judgement.acks_one_lost_with_approval = acks_one;
     } else if acks_one <= ACKS_ONE_LOSS_MAX {
         judgement.acks_one_lost_within_limit = acks_one;
     } else {
-        judgement.harm = Some(format!("{acks_one} more acks=1 records are lost than with Kafka alone"));
+        judgement.harm = Some(format!(
+            "{acks_one} more acks=1 records are lost than with Kafka alone"
+        ));
     }
     if with_tanist.lost_acks_all > kafka_alone.lost_acks_all {
         judgement.harm = Some("more acks=all records are lost than with Kafka alone".to_owned());
@@ -197,10 +234,18 @@ impl RefusedTimes {
     }
 }
 
-fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> RefusedTimes {
-    let [own_states, other_states] =
-        [with_tanist, kafka_alone].map(|run| run.history.get(id).map(Vec::as_slice).unwrap_or_default());
-    let mut moments: BTreeSet<Timestamp> = own_states.iter().chain(other_states).map(|(at, _)| *at).collect();
+fn refused_times(
+    id: &PartitionId,
+    with_tanist: Experience<'_>,
+    kafka_alone: Experience<'_>,
+) -> RefusedTimes {
+    let [own_states, other_states] = [with_tanist, kafka_alone]
+        .map(|run| run.history.get(id).map(Vec::as_slice).unwrap_or_default());
+    let mut moments: BTreeSet<Timestamp> = own_states
+        .iter()
+        .chain(other_states)
+        .map(|(at, _)| *at)
+        .collect();
     moments.insert(with_tanist.ended_at);
     // A fault can also hit the leader of a partition that refuses writes already.
     moments.extend(with_tanist.faults.iter().map(|fault| fault.began_at));
@@ -211,11 +256,18 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
     let mut led_since = Timestamp(0);
     let mut bad_luck = None;
     for (&at, &until) in moments.iter().zip(moments.iter().skip(1)) {
-        let (Some(own), Some(other)) = (state_at(own_states, at), state_at(other_states, at)) else { continue };
+        let (Some(own), Some(other)) = (state_at(own_states, at), state_at(other_states, at))
+        else {
+            continue;
+        };
         if previous.is_some_and(|previous| previous.leader != own.leader) {
             led_since = at;
-            // If Kafka elects by itself, it follows the order of replicas that the last plan has left.
-            elected_at = with_tanist.interventions.last_plan_for(id, at).unwrap_or(at);
+            // If Kafka elects by itself, it follows the order of replicas that the last plan has
+            // left.
+            elected_at = with_tanist
+                .interventions
+                .last_plan_for(id, at)
+                .unwrap_or(at);
         }
         if previous.is_some_and(|previous| previous.leader_epoch != own.leader_epoch) {
             times.allowance += LEADER_CHANGE_PAUSE + metadata_delay(with_tanist.faults, at);
@@ -223,7 +275,11 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
         previous = Some(own);
 
         // Before Tanist has done anything, it gets neither credit nor blame.
-        let has_acted = with_tanist.interventions.effective_plans.first().is_some_and(|first| *first <= at);
+        let has_acted = with_tanist
+            .interventions
+            .effective_plans
+            .first()
+            .is_some_and(|first| *first <= at);
         let other = if has_acted { other } else { own };
 
         let span = until.since(at);
@@ -244,12 +300,14 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
             fault.is_recent_at(at, AFTEREFFECTS_MAX)
                 && alone.is_some_and(|alone| hits_only_with_tanist(fault, own, alone))
         });
-        // After another fault, Kafka alone can happen to elect a broker that cannot fetch. That cures the partition.
+        // After another fault, Kafka alone can happen to elect a broker that cannot fetch. That
+        // cures the partition.
         let is_cured_by_chance = with_tanist.faults.iter().any(|fault| {
             fault.kind == FaultKind::FetchFreeze
                 && fault.is_recent_at(at, Duration::ZERO)
                 && hits_only_with_tanist(fault, own, other)
-                && state_at(other_states, fault.began_at).is_some_and(|then| then.leader != other.leader)
+                && state_at(other_states, fault.began_at)
+                    .is_some_and(|then| then.leader != other.leader)
         });
         if is_cured_by_chance || faults.clone().any(|fault| fault.began_at >= elected_at) {
             bad_luck = Some(Verdict::WorseByLaterFault);
@@ -259,7 +317,10 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
             bad_luck = bad_luck.or(Some(Verdict::WorseByIsolation));
         }
 
-        let is_changed = with_tanist.interventions.cluster_changed_at.is_some_and(|changed_at| changed_at <= at);
+        let is_changed = with_tanist
+            .interventions
+            .cluster_changed_at
+            .is_some_and(|changed_at| changed_at <= at);
         match bad_luck {
             _ if other.refuses_writes => {}
             Some(Verdict::WorseByLaterFault) => times.later_fault += span,
@@ -267,7 +328,8 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
             Some(_) => times.hidden_fault += span,
             None if is_changed => times.after_person += span,
             None if own.waits_for_throttled_replica
-                || own.has_throttled_follower && with_tanist.interventions.has_missed_throttle(id, at) =>
+                || own.has_throttled_follower
+                    && with_tanist.interventions.has_missed_throttle(id, at) =>
             {
                 times.throttle += span
             }
@@ -279,32 +341,48 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
 
 fn state_at(states: &[(Timestamp, PartitionService)], at: Timestamp) -> Option<PartitionService> {
     let known = states.partition_point(|(since, _)| *since <= at);
-    states.get(known.checked_sub(1)?).map(|(_, service)| *service)
+    states
+        .get(known.checked_sub(1)?)
+        .map(|(_, service)| *service)
 }
 
-/// Returns whether a fault stops a partition only because it has another leader than with Kafka alone.
-fn hits_only_with_tanist(fault: &BrokerFault, with_tanist: PartitionService, kafka_alone: PartitionService) -> bool {
+/// Returns whether a fault stops a partition only because it has another leader than with Kafka
+/// alone.
+fn hits_only_with_tanist(
+    fault: &BrokerFault,
+    with_tanist: PartitionService,
+    kafka_alone: PartitionService,
+) -> bool {
     // A broker that cannot fetch does no harm to the partitions that it leads.
-    let leads_in = if fault.kind == FaultKind::FetchFreeze { kafka_alone } else { with_tanist };
+    let leads_in = if fault.kind == FaultKind::FetchFreeze {
+        kafka_alone
+    } else {
+        with_tanist
+    };
     with_tanist.leader != kafka_alone.leader && leads_in.leader == Some(fault.broker)
 }
 
 /// Returns whether a broker had this fault when it was elected, and Tanist had not found it yet.
 fn was_hidden_at(fault: &BrokerFault, elected_at: Timestamp) -> bool {
     fault.is_recent_at(elected_at, Duration::ZERO)
-        && fault.reported_at.is_none_or(|reported_at| reported_at > elected_at)
+        && fault
+            .reported_at
+            .is_none_or(|reported_at| reported_at > elected_at)
 }
 
 /// Returns whether the hang of an isolated broker has just ended.
 fn restarts_isolated_broker(run: Experience<'_>, at: Timestamp) -> bool {
     let mut just_ended = run.faults.iter().filter(|fault| {
-        fault.ended_at.is_some_and(|ended_at| ended_at <= at) && fault.is_recent_at(at, AFTEREFFECTS_MAX)
+        fault.ended_at.is_some_and(|ended_at| ended_at <= at)
+            && fault.is_recent_at(at, AFTEREFFECTS_MAX)
     });
     just_ended.any(|fault| {
         run.interventions
             .isolations
             .iter()
-            .any(|(broker, isolated_at)| *broker == fault.broker && fault.is_recent_at(*isolated_at, Duration::ZERO))
+            .any(|(broker, isolated_at)| {
+                *broker == fault.broker && fault.is_recent_at(*isolated_at, Duration::ZERO)
+            })
     })
 }
 

@@ -55,7 +55,8 @@ pub(crate) struct Machine {
     pub(crate) run_state: RunState,
     /// Inputs that wait while the process is suspended or busy.
     pub(crate) pending_inputs: VecDeque<ProcessInput>,
-    /// Writes without an answer from a stalled disk. The time is set for writes that ask for a sync.
+    /// Writes without an answer from a stalled disk. The time is set for writes that ask for a
+    /// sync.
     pub(crate) stalled_writes: Vec<(PersistToken, Option<Timestamp>)>,
     pub(crate) pause_file: PauseFile,
     /// What the process knows about the Kafka cluster. Only set if the node answers questions.
@@ -82,8 +83,11 @@ pub(crate) enum StartError {
 
 impl Machine {
     pub(crate) fn new(id: NodeId, setup: &NodeSetup, rng: &mut SimRng) -> Self {
-        let sync_durability =
-            if setup.injected == InjectedBug::FakeSync { SyncDurability::CachedOnly } else { SyncDurability::Durable };
+        let sync_durability = if setup.injected == InjectedBug::FakeSync {
+            SyncDurability::CachedOnly
+        } else {
+            SyncDurability::Durable
+        };
         let members = match setup.injected {
             InjectedBug::SingleNodeRaft => Members::voters([id]),
             _ => Members::voters(setup.voters.iter().copied()),
@@ -117,7 +121,8 @@ impl Machine {
             options.election_ticks = SLOW_ELECTION_TICKS;
         }
         let raft_tick = options.tick;
-        let (peer, first) = Peer::start(options, recovered).map_err(|error| StartError::RaftLog(error.to_string()))?;
+        let (peer, first) = Peer::start(options, recovered)
+            .map_err(|error| StartError::RaftLog(error.to_string()))?;
         self.incarnation = self.incarnation.saturating_add(1);
         self.run_state = RunState::Running;
         self.pending_inputs.clear();
@@ -143,14 +148,20 @@ impl Machine {
             colocated_brokers: BTreeSet::new(),
             llm_review: match setup.reviewer {
                 SimulatedReviewer::Off => LlmReview::Off,
-                SimulatedReviewer::Real => LlmReview::On { timeout: REAL_REVIEW_TIMEOUT },
-                _ => LlmReview::On { timeout: REVIEW_TIMEOUT },
+                SimulatedReviewer::Real => LlmReview::On {
+                    timeout: REAL_REVIEW_TIMEOUT,
+                },
+                _ => LlmReview::On {
+                    timeout: REVIEW_TIMEOUT,
+                },
             },
-            isolate_after: setup.isolates.then_some(if setup.injected == InjectedBug::IsolatesAtOnce {
-                Duration::ZERO
-            } else {
-                ISOLATE_AFTER
-            }),
+            isolate_after: setup.isolates.then_some(
+                if setup.injected == InjectedBug::IsolatesAtOnce {
+                    Duration::ZERO
+                } else {
+                    ISOLATE_AFTER
+                },
+            ),
             pause_file: self.pause_file,
         }
     }

@@ -1,7 +1,8 @@
-//! Measures what clients notice in a simulation: how long partitions refused writes, and how many acknowledged records
-//! were lost.
+//! Measures what clients notice in a simulation: how long partitions refused writes, and how many
+//! acknowledged records were lost.
 //!
-//! It reads the true state of the simulated cluster between events, so it does not influence the simulation.
+//! It reads the true state of the simulated cluster between events, so it does not influence the
+//! simulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const CLOCK_STEP: Duration = Duration::from_micros(1);
 pub struct OutageSummary {
     /// Partitions without a leader that works. Not even acks=1 writes succeed.
     pub leaderless: Outage,
-    /// Partitions that refuse acks=all writes, because of their leader or because too few replicas are in sync.
+    /// Partitions that refuse acks=all writes, because of their leader or because too few replicas
+    /// are in sync.
     pub acks_all_unavailable: Outage,
     pub acknowledged_records: u64,
     /// Acknowledged records that no leader has any more.
@@ -110,11 +112,18 @@ impl OutageMeter {
         }
     }
 
-    /// Returns when to take the next sample: after a change in the cluster, or when an outage ends without an event.
-    /// Samples are only taken at multiples of `resolution`, which limits their number.
+    /// Returns when to take the next sample: after a change in the cluster, or when an outage ends
+    /// without an event. Samples are only taken at multiples of `resolution`, which limits their
+    /// number.
     fn next_sample(&self, kafka: &Kafka, now: Timestamp) -> Option<Timestamp> {
-        let from = if self.changes_seen == kafka.availability_version() { self.recovers_at?.max(now) } else { now };
-        let step = u64::try_from(self.resolution.as_micros()).unwrap_or(u64::MAX).max(1);
+        let from = if self.changes_seen == kafka.availability_version() {
+            self.recovers_at?.max(now)
+        } else {
+            now
+        };
+        let step = u64::try_from(self.resolution.as_micros())
+            .unwrap_or(u64::MAX)
+            .max(1);
         Some(Timestamp(from.0.div_ceil(step).saturating_mul(step)))
     }
 
@@ -134,7 +143,8 @@ impl OutageMeter {
                 leader: truth.leader(*id).or(last.and_then(|last| last.leader)),
                 leader_epoch: truth.leader_epoch(*id),
                 refuses_writes: refusing.contains(id),
-                waits_for_throttled_replica: refusing.contains(id) && truth.waits_for_throttled_replica(*id),
+                waits_for_throttled_replica: refusing.contains(id)
+                    && truth.waits_for_throttled_replica(*id),
                 has_throttled_follower: refusing.contains(id) && truth.has_throttled_follower(*id),
             };
             if last != Some(service) {
@@ -145,7 +155,8 @@ impl OutageMeter {
 
     fn sample(&mut self, kafka: &Kafka, at: Timestamp) {
         let found: Vec<WriteOutage> = kafka.truth().write_outages(at).collect();
-        let refusing: BTreeSet<PartitionId> = found.iter().map(|refusal| refusal.partition).collect();
+        let refusing: BTreeSet<PartitionId> =
+            found.iter().map(|refusal| refusal.partition).collect();
         let leaderless: BTreeSet<PartitionId> = found
             .iter()
             .filter(|refusal| refusal.weakest_acks == Acks::Leader)
@@ -155,11 +166,16 @@ impl OutageMeter {
         self.acks_all_unavailable.update(&refusing, at);
         self.extend_history(kafka, &refusing, at);
         self.changes_seen = kafka.availability_version();
-        self.recovers_at = found.iter().filter_map(|refusal| refusal.until).min().map(|last| last.plus(CLOCK_STEP));
+        self.recovers_at = found
+            .iter()
+            .filter_map(|refusal| refusal.until)
+            .min()
+            .map(|last| last.plus(CLOCK_STEP));
     }
 }
 
-/// Returns the shortest time between two samples. Each one visits all partitions, which takes long in a large cluster.
+/// Returns the shortest time between two samples. Each one visits all partitions, which takes long
+/// in a large cluster.
 fn resolution(partitions: usize) -> Duration {
     match partitions {
         0..=2_000 => Duration::from_millis(1),
@@ -191,7 +207,10 @@ impl OutageTimes {
         Outage {
             partitions: count(spans.len()),
             longest: spans.values().copied().max().unwrap_or_default(),
-            total: spans.values().copied().fold(Duration::ZERO, Duration::saturating_add),
+            total: spans
+                .values()
+                .copied()
+                .fold(Duration::ZERO, Duration::saturating_add),
             ongoing: count(self.since.len()),
         }
     }
@@ -211,29 +230,56 @@ mod tests {
     use super::*;
     use crate::kafka::fault::Fault;
     use crate::kafka::protocol::{
-        Client, ClusterRequest, ConnectionId, Endpoint, ReplicaSelection, ThrottleRates, ThrottledReplicas,
+        Client, ClusterRequest, ConnectionId, Endpoint, ReplicaSelection, ThrottleRates,
+        ThrottledReplicas,
     };
     use crate::kafka::spec::{ClusterSpec, Version, WriteRate};
     use tanist_model::ids::TopicId;
 
     fn set(numbers: &[i32]) -> BTreeSet<PartitionId> {
-        numbers.iter().map(|&number| PartitionId { topic: TopicId([1; 16]), number }).collect()
+        numbers
+            .iter()
+            .map(|&number| PartitionId {
+                topic: TopicId([1; 16]),
+                number,
+            })
+            .collect()
     }
 
     #[test]
     fn outages_of_a_partition_are_added_up() {
         let mut times = OutageTimes::default();
-        let samples: [(u64, &[i32]); 5] = [(0, &[]), (100, &[0, 1]), (150, &[0]), (200, &[]), (300, &[1, 2])];
+        let samples: [(u64, &[i32]); 5] = [
+            (0, &[]),
+            (100, &[0, 1]),
+            (150, &[0]),
+            (200, &[]),
+            (300, &[1, 2]),
+        ];
         for (at_ms, without) in samples {
             times.update(&set(without), Timestamp(at_ms * 1000));
         }
         let ms = Duration::from_millis;
         let outage = times.outage(Timestamp(400_000));
-        assert_eq!(outage, Outage { partitions: 3, longest: ms(150), total: ms(350), ongoing: 2 });
+        assert_eq!(
+            outage,
+            Outage {
+                partitions: 3,
+                longest: ms(150),
+                total: ms(350),
+                ongoing: 2
+            }
+        );
     }
 
-    /// Runs the cluster. The first meter samples when needed, as in a simulation, and the second one every millisecond.
-    fn run(kafka: &mut Kafka, meters: &mut [OutageMeter; 2], mut now: Timestamp, seconds: u64) -> Timestamp {
+    /// Runs the cluster. The first meter samples when needed, as in a simulation, and the second
+    /// one every millisecond.
+    fn run(
+        kafka: &mut Kafka,
+        meters: &mut [OutageMeter; 2],
+        mut now: Timestamp,
+        seconds: u64,
+    ) -> Timestamp {
         let [needed, always] = meters;
         let end = now.plus(Duration::from_secs(seconds));
         loop {
@@ -249,21 +295,44 @@ mod tests {
         }
     }
 
-    /// A broker returns, but a throttle keeps it from copying what it lacks. Its leaders wait for it for 30 s.
+    /// A broker returns, but a throttle keeps it from copying what it lacks. Its leaders wait for
+    /// it for 30 s.
     #[test]
     fn recovery_without_an_event_is_measured() {
         let mut plan = ClusterSpec::usual(Version::V4_3, 3).with_topic("orders", 3, 3);
-        plan.topics[0].write_rate = WriteRate { acks_all_per_s: 500, acks_one_per_s: 0 };
+        plan.topics[0].write_rate = WriteRate {
+            acks_all_per_s: 500,
+            acks_one_per_s: 0,
+        };
         let mut kafka = Kafka::new(&plan, 1);
         let mut meters = [(); 2].map(|()| OutageMeter::new(&kafka, Timestamp(0)));
         let mut now = run(&mut kafka, &mut meters, Timestamp(0), 20);
-        let line = ConnectionId::new(Client::Operator(1), Endpoint::Controller(plan.controllers[0]));
-        let throttled = ThrottledReplicas { leader: ReplicaSelection::All, follower: ReplicaSelection::All };
-        let _ =
-            kafka.send_request(now, line, ClusterRequest::SetThrottledReplicas { topic: plan.topics[0].id, throttled });
+        let line = ConnectionId::new(
+            Client::Operator(1),
+            Endpoint::Controller(plan.controllers[0]),
+        );
+        let throttled = ThrottledReplicas {
+            leader: ReplicaSelection::All,
+            follower: ReplicaSelection::All,
+        };
+        let _ = kafka.send_request(
+            now,
+            line,
+            ClusterRequest::SetThrottledReplicas {
+                topic: plan.topics[0].id,
+                throttled,
+            },
+        );
         for broker in [1, 2, 3].map(BrokerId) {
-            let rates = ThrottleRates { leader_bytes_per_s: Some(1), follower_bytes_per_s: None };
-            let _ = kafka.send_request(now, line, ClusterRequest::SetThrottleRates { broker, rates });
+            let rates = ThrottleRates {
+                leader_bytes_per_s: Some(1),
+                follower_bytes_per_s: None,
+            };
+            let _ = kafka.send_request(
+                now,
+                line,
+                ClusterRequest::SetThrottleRates { broker, rates },
+            );
         }
         now = run(&mut kafka, &mut meters, now, 1);
         let stop: Fault = "stop b1".parse().unwrap();
@@ -275,7 +344,8 @@ mod tests {
         assert_eq!(needed, always);
         // The session of 9 s, and what is left of the 30 s after the broker has returned.
         assert!(
-            Duration::from_secs(20) < needed.acks_all_unavailable.longest && needed.acks_all_unavailable.ongoing == 0,
+            Duration::from_secs(20) < needed.acks_all_unavailable.longest
+                && needed.acks_all_unavailable.ongoing == 0,
             "{needed:?}"
         );
     }

@@ -1,4 +1,5 @@
-//! Inputs and outputs of a simulated process: network, disk, timers and operators. The process only sees its own clock.
+//! Inputs and outputs of a simulated process: network, disk, timers and operators. The process only
+//! sees its own clock.
 
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ use tanist_model::time::Timestamp;
 
 use super::clock::Clock;
 use super::kafka::Kafka;
-use super::kafka::protocol::{CallId, Client, ClusterRequest, ConnectionId, Delivery, Endpoint, Request};
+use super::kafka::protocol::{
+    CallId, Client, ClusterRequest, ConnectionId, Delivery, Endpoint, Request,
+};
 
 #[derive(Debug, Clone)]
 pub(crate) enum ProcessInput {
@@ -101,7 +104,14 @@ impl<'a> ProcessContext<'a> {
         kafka: &'a mut Kafka,
         outputs: &'a mut Vec<ProcessOutput>,
     ) -> Self {
-        Self { me, world_time, clock, kafka, outputs, facts: Vec::new() }
+        Self {
+            me,
+            world_time,
+            clock,
+            kafka,
+            outputs,
+            facts: Vec::new(),
+        }
     }
 
     /// Returns the time on the process's own monotonic clock.
@@ -110,15 +120,26 @@ impl<'a> ProcessContext<'a> {
     }
 
     pub(crate) fn controller_time(&self) -> Now {
-        Now { at: self.now(), wall_ms: self.clock.wall_ms(self.world_time) }
+        Now {
+            at: self.now(),
+            wall_ms: self.clock.wall_ms(self.world_time),
+        }
     }
 
     pub(crate) fn connection(&self, to: Endpoint, connection: u8) -> ConnectionId {
-        ConnectionId { client: Client::Node(self.me), endpoint: to, index: connection }
+        ConnectionId {
+            client: Client::Node(self.me),
+            endpoint: to,
+            index: connection,
+        }
     }
 
     /// Sends a request. Opens the connection if necessary.
-    pub(crate) fn request(&mut self, line: ConnectionId, request: impl Into<ClusterRequest>) -> CallId {
+    pub(crate) fn request(
+        &mut self,
+        line: ConnectionId,
+        request: impl Into<ClusterRequest>,
+    ) -> CallId {
         self.kafka.send_request(self.world_time, line, request)
     }
 

@@ -1,8 +1,8 @@
-//! Random simulations: random faults and operator actions from one seed, then a quiet phase in which every incident
-//! must end.
+//! Random simulations: random faults and operator actions from one seed, then a quiet phase in
+//! which every incident must end.
 //!
-//! A run is a list of episodes, and each one is a pair of scenario commands. If a run fails, episodes are removed as
-//! long as it still fails. The rest becomes a scenario file.
+//! A run is a list of episodes, and each one is a pair of scenario commands. If a run fails,
+//! episodes are removed as long as it still fails. The rest becomes a scenario file.
 
 mod changes;
 mod episodes;
@@ -22,7 +22,9 @@ use tanist_model::time::Timestamp;
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
-use super::scenario::{Command, Expectation, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
+use super::scenario::{
+    Command, Expectation, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of,
+};
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use super::world::{Statistics, TimelineEvent};
@@ -76,7 +78,11 @@ impl RandomWorld {
             partitions: self.partitions,
             replication: rare.replication,
             min_isr: rare.min_isr,
-            version: if rare.is_untested && version == Version::V4_4 { Version::Next } else { version },
+            version: if rare.is_untested && version == Version::V4_4 {
+                Version::Next
+            } else {
+                version
+            },
             fast_failover: rare.fast_failover,
             tuned: rng.true_with_permille(300),
             // Short enough to see failbacks in a run of ten minutes.
@@ -87,9 +93,14 @@ impl RandomWorld {
                 .true_with_permille(200)
                 .then_some(self.partitions.div_ceil(2)),
             combined: rare.combined,
-            elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
+            elr: if version == Version::V3_9 {
+                usual.elr
+            } else {
+                rare.elr
+            },
             operator_interval: rare.operator_interval,
-            consumers: SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
+            consumers: SimRng::for_purpose(self.seed, "whether anybody reads")
+                .true_with_permille(250),
             isolates: SimRng::for_purpose(self.seed, "isolation").true_with_permille(400),
             rules: SimRng::for_purpose(self.seed, "house rules").true_with_permille(200),
             bug: self.bug,
@@ -106,7 +117,11 @@ impl RandomWorld {
     pub fn episodes(&self) -> Vec<Episode> {
         let mut episodes = episodes::draw_episodes(self);
         let second_faults = second_faults::draw(self);
-        episodes.retain(|known| !second_faults.iter().any(|episode| known.conflicts_with(episode)));
+        episodes.retain(|known| {
+            !second_faults
+                .iter()
+                .any(|episode| known.conflicts_with(episode))
+        });
         episodes.extend(second_faults);
         episodes
     }
@@ -116,17 +131,28 @@ impl RandomWorld {
     }
 
     /// Plays these episodes. Calls `on_progress` after each command with the simulated time.
-    pub fn play_with_progress(&self, episodes: &[Episode], on_progress: &mut dyn FnMut(Duration)) -> RandomRun {
+    pub fn play_with_progress(
+        &self,
+        episodes: &[Episode],
+        on_progress: &mut dyn FnMut(Duration),
+    ) -> RandomRun {
         let commands = self.commands(episodes);
         let mut player = Player::for_commands(&commands);
         let mut run = RandomRun::default();
         for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
-                let kind = command.to_string().split(' ').next().unwrap_or_default().to_owned();
+                let kind = command
+                    .to_string()
+                    .split(' ')
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned();
                 count(&mut run.faults, kind);
             }
             let timeline = player.run(&command);
-            timeline.iter().for_each(|(_, event)| count_record(&mut run.records, event));
+            timeline
+                .iter()
+                .for_each(|(_, event)| count_record(&mut run.records, event));
             if player.violation().is_some() {
                 break;
             }
@@ -143,16 +169,29 @@ impl RandomWorld {
         }
         run.violation = player.violation().cloned();
         run.comparison = player.judgement().cloned();
-        if run.comparison.as_ref().is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson) {
+        if run
+            .comparison
+            .as_ref()
+            .is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson)
+        {
             run.violation = self.violation_without_changes(episodes);
         }
         run
     }
 
-    /// Plays the same faults without the changes that people request. Otherwise, one change would excuse all later harm.
+    /// Plays the same faults without the changes that people request. Otherwise, one change would
+    /// excuse all later harm.
     fn violation_without_changes(&self, episodes: &[Episode]) -> Option<Violation> {
         let mut others = episodes.to_vec();
-        others.retain(|episode| !matches!(episode.begin, Command::Operator { action: OperatorAction::Change(_), .. }));
+        others.retain(|episode| {
+            !matches!(
+                episode.begin,
+                Command::Operator {
+                    action: OperatorAction::Change(_),
+                    ..
+                }
+            )
+        });
         if others.len() == episodes.len() {
             return None;
         }
@@ -166,11 +205,17 @@ impl RandomWorld {
         for episode in episodes {
             timed_commands.push((episode.at, 1, episode.begin.clone()));
             if let Some((duration, ends)) = &episode.end {
-                timed_commands.extend(ends.iter().map(|end| (episode.at.saturating_add(*duration), 0, end.clone())));
+                timed_commands.extend(
+                    ends.iter()
+                        .map(|end| (episode.at.saturating_add(*duration), 0, end.clone())),
+                );
             }
         }
         timed_commands.sort_by_key(|timed| (timed.0, timed.1));
-        let mut commands = vec![Command::World(Box::new(self.settings())), Command::Run(SETTLE_TIME)];
+        let mut commands = vec![
+            Command::World(Box::new(self.settings())),
+            Command::Run(SETTLE_TIME),
+        ];
         let mut now = Duration::ZERO;
         for (at, _, command) in timed_commands {
             if now < at {
@@ -179,14 +224,18 @@ impl RandomWorld {
             }
             commands.push(command);
         }
-        // If another broker's disk is slow, a shutdown may end after the command that starts the broker again. Repeat
-        // that command.
-        let restarts: Vec<Command> = episodes.iter().filter_map(Episode::restart_after_shutdown).collect();
+        // If another broker's disk is slow, a shutdown may end after the command that starts the
+        // broker again. Repeat that command.
+        let restarts: Vec<Command> = episodes
+            .iter()
+            .filter_map(Episode::restart_after_shutdown)
+            .collect();
         if !restarts.is_empty() {
             commands.push(Command::Run(SHUTDOWN_TIMEOUT));
             commands.extend(restarts);
         }
-        // A request to a stopped controller is lost, so reset the settings once a controller is active.
+        // A request to a stopped controller is lost, so reset the settings once a controller is
+        // active.
         let resets = self.reset_commands(episodes);
         if !resets.is_empty() {
             commands.push(Command::Run(CONTROLLER_ELECTION_TIMEOUT));
@@ -194,9 +243,17 @@ impl RandomWorld {
         }
         // A `resume` to a dead node is lost, so ask all nodes.
         for via in [1, 2, 3].map(NodeId) {
-            commands.push(Command::Operator { by: "bob".to_owned(), via, action: OperatorAction::Resume });
+            commands.push(Command::Operator {
+                by: "bob".to_owned(),
+                via,
+                action: OperatorAction::Resume,
+            });
         }
-        commands.extend(RareSettings::draw(self).final_node_fault.map(|(node, how)| Command::Node(node, how)));
+        commands.extend(
+            RareSettings::draw(self)
+                .final_node_fault
+                .map(|(node, how)| Command::Node(node, how)),
+        );
         commands.push(Command::Converge(CONVERGE_TIMEOUT));
         commands.push(Command::Expect(Expectation::NeverWorse));
         commands
@@ -214,18 +271,29 @@ impl RandomWorld {
         let counts = sets(|change| matches!(change, ExternalChange::MinIsr(_)))
             && !sets(|change| *change == ExternalChange::Delete);
         let min_isr = counts.then(|| ExternalChange::MinIsr(self.settings().initial_min_isr()));
-        throttle.into_iter().chain(min_isr).map(Command::ExternalChange).collect()
+        throttle
+            .into_iter()
+            .chain(min_isr)
+            .map(Command::ExternalChange)
+            .collect()
     }
 
     /// Returns a failing run as a scenario file without output.
     pub fn failing_scenario(&self, episodes: &[Episode], violation: &Violation) -> String {
-        let title = format!("Found with seed {} after {}: {violation}", self.seed, Span(self.span));
+        let title = format!(
+            "Found with seed {} after {}: {violation}",
+            self.seed,
+            Span(self.span)
+        );
         text_of(&title, &self.commands(episodes))
     }
 
     /// Returns the whole run as a scenario file without output.
     pub fn full_scenario(&self) -> String {
-        text_of(&format!("All faults of seed {} in {}", self.seed, Span(self.span)), &self.commands(&self.episodes()))
+        text_of(
+            &format!("All faults of seed {} in {}", self.seed, Span(self.span)),
+            &self.commands(&self.episodes()),
+        )
     }
 }
 
@@ -235,14 +303,21 @@ fn count(sums: &mut BTreeMap<String, u64>, kind: String) {
 }
 
 fn count_record(sums: &mut BTreeMap<String, u64>, event: &TimelineEvent) {
-    let TimelineEvent::RecordCommitted(_, record) = event else { return };
+    let TimelineEvent::RecordCommitted(_, record) = event else {
+        return;
+    };
     match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+        Body::IncidentOpened(finding)
+        | Body::FailedAgain(finding)
+        | Body::IncidentReclassified { to: finding, .. } => {
             count(sums, format!("finding {}", finding.kind));
         }
         Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
             let plan = decision.plan.as_ref();
-            let actions = plan.into_iter().flat_map(|plan| plan.steps.iter()).map(|step| step.action.name());
+            let actions = plan
+                .into_iter()
+                .flat_map(|plan| plan.steps.iter())
+                .map(|step| step.action.name());
             for action in actions {
                 count(sums, format!("act {action}"));
             }

@@ -1,16 +1,21 @@
-//! A simulated language model: it answers, hangs, vetoes or returns garbage. Production code validates its answers.
+//! A simulated language model: it answers, hangs, vetoes or returns garbage. Production code
+//! validates its answers.
 
 use std::time::Duration;
 
 use tanist_core::decide::review::{evaluate_reply, skipped_review};
 use tanist_model::ids::{IncidentId, NodeId};
 use tanist_model::plan::PlanDigest;
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
+use tanist_model::review::{
+    NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId,
+};
 
 use super::sim_rng::SimRng;
 
 /// How the simulated language model behaves. Scenario files use the names of the variants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, strum::Display, strum::EnumString)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, strum::Display, strum::EnumString,
+)]
 #[strum(serialize_all = "kebab-case")]
 pub enum SimulatedReviewer {
     /// It is not configured.
@@ -28,7 +33,8 @@ pub enum SimulatedReviewer {
     AnswersGarbage,
     /// It behaves differently each time.
     Random,
-    /// A real model answers, outside of the simulation. Only `tanist demo` has one; elsewhere, no answer comes.
+    /// A real model answers, outside of the simulation. Only `tanist demo` has one; elsewhere, no
+    /// answer comes.
     Real,
 }
 
@@ -56,7 +62,13 @@ impl SimulatedReviewer {
     pub(crate) fn review(self, brief: &ReviewBrief, rng: &mut SimRng) -> (Duration, Review) {
         let mood = match self {
             Self::Random => {
-                let moods = [Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage];
+                let moods = [
+                    Self::Approves,
+                    Self::Vetoes,
+                    Self::Escalates,
+                    Self::Hangs,
+                    Self::AnswersGarbage,
+                ];
                 rng.choose(&moods).copied().unwrap_or(Self::Hangs)
             }
             steady => steady,
@@ -68,25 +80,46 @@ impl SimulatedReviewer {
             Self::Escalates => (takes, valid_review(brief, ReviewVerdict::Escalate)),
             Self::AnswersGarbage => (takes, garbage_review(brief, rng)),
             Self::Off => (Duration::ZERO, skipped_review(brief, NoReview::Off)),
-            Self::Hangs | Self::Random | Self::Real => (DEADLINE, skipped_review(brief, NoReview::Deadline)),
+            Self::Hangs | Self::Random | Self::Real => {
+                (DEADLINE, skipped_review(brief, NoReview::Deadline))
+            }
         }
     }
 }
 
 /// Returns a valid review if any statement supports the verdict.
 fn valid_review(brief: &ReviewBrief, verdict: ReviewVerdict) -> Review {
-    let breaks = if brief.rule_check.is_some() && verdict == ReviewVerdict::Veto { r#""R1""# } else { "" };
+    let breaks = if brief.rule_check.is_some() && verdict == ReviewVerdict::Veto {
+        r#""R1""#
+    } else {
+        ""
+    };
     let answers = StatementId::first(brief.statements.len()).map(|id| {
-        evaluate_reply(brief, &format!(r#"{{"because":["{id}"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#))
+        evaluate_reply(
+            brief,
+            &format!(r#"{{"because":["{id}"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#),
+        )
     });
-    let valid = answers.into_iter().find(|answer| matches!(answer, ReviewAnswer::Valid(_)));
+    let valid = answers
+        .into_iter()
+        .find(|answer| matches!(answer, ReviewAnswer::Valid(_)));
     let answer = valid.unwrap_or(ReviewAnswer::NoReview(NoReview::Unsupported));
-    Review { answer, ..skipped_review(brief, NoReview::Off) }
+    Review {
+        answer,
+        ..skipped_review(brief, NoReview::Off)
+    }
 }
 
 fn garbage_review(brief: &ReviewBrief, rng: &mut SimRng) -> Review {
-    let letters = ['{', '}', '"', 'a', ':', '[', ']', '9', ',', '\\', '\u{202e}', '\n'];
+    let letters = [
+        '{', '}', '"', 'a', ':', '[', ']', '9', ',', '\\', '\u{202e}', '\n',
+    ];
     let length = rng.below(400);
-    let text: String = (0..length).filter_map(|_| rng.choose(&letters).copied()).collect();
-    Review { answer: evaluate_reply(brief, &text), ..skipped_review(brief, NoReview::Off) }
+    let text: String = (0..length)
+        .filter_map(|_| rng.choose(&letters).copied())
+        .collect();
+    Review {
+        answer: evaluate_reply(brief, &text),
+        ..skipped_review(brief, NoReview::Off)
+    }
 }

@@ -1,5 +1,5 @@
-//! Scenario files: a list of commands, each followed by its output. A file is a test, a demo and documentation at the
-//! same time. Replaying it prints the same file again.
+//! Scenario files: a list of commands, each followed by its output. A file is a test, a demo and
+//! documentation at the same time. Replaying it prints the same file again.
 
 mod command;
 mod comparison;
@@ -47,7 +47,8 @@ pub fn replay(text: &str) -> Result<ScenarioResult, ScenarioError> {
     Ok(play_script(&script, &mut player))
 }
 
-/// Plays a scenario and measures what producers experience. The output is the same as for [`replay`].
+/// Plays a scenario and measures what producers experience. The output is the same as for
+/// [`replay`].
 ///
 /// Errors: [`ScenarioError`] if the text is invalid. Nothing has been played then.
 pub fn replay_measured(text: &str) -> Result<(ScenarioResult, Option<RecordedRun>), ScenarioError> {
@@ -62,13 +63,22 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
     let mut expected = false;
     for block in &script.blocks {
         let before = player.failures().len();
-        played.push_str(&format!("{}{}\n{}\n", block.comments, block.text, parse::ANSWER_SEPARATOR));
+        played.push_str(&format!(
+            "{}{}\n{}\n",
+            block.comments,
+            block.text,
+            parse::ANSWER_SEPARATOR
+        ));
         for line in player.play(&block.command) {
             played.push_str(&line);
             played.push('\n');
         }
         let messages = player.failures().get(before..).unwrap_or_default();
-        failures.extend(messages.iter().map(|message| format!("line {}: {:?}: {message}", block.line, block.text)));
+        failures.extend(
+            messages
+                .iter()
+                .map(|message| format!("line {}: {:?}: {message}", block.line, block.text)),
+        );
         expected |= matches!(block.command, Command::Expect(Expectation::Violation(_)));
     }
     played.push_str(&script.trailing_text);
@@ -76,20 +86,38 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
         failures.push(violation.to_string());
     }
     let (span, trace, statistics) = match player.world() {
-        Some(world) => (world.now().since(Timestamp(0)), world.trace(), world.statistics()),
+        Some(world) => (
+            world.now().since(Timestamp(0)),
+            world.trace(),
+            world.statistics(),
+        ),
         None => (Duration::ZERO, TraceHash::default(), Statistics::default()),
     };
-    ScenarioResult { text: played, failures, violation: player.violation().cloned(), span, trace, statistics }
+    ScenarioResult {
+        text: played,
+        failures,
+        violation: player.violation().cloned(),
+        span,
+        trace,
+        statistics,
+    }
 }
 
 /// Parses the commands of a scenario.
 ///
 /// Errors: [`ScenarioError`] if the text is invalid.
 pub fn commands_of(text: &str) -> Result<Vec<Command>, ScenarioError> {
-    Ok(parse::parse(text)?.blocks.into_iter().map(|block| block.command).collect())
+    Ok(parse::parse(text)?
+        .blocks
+        .into_iter()
+        .map(|block| block.command)
+        .collect())
 }
 
 pub fn text_of(title: &str, commands: &[Command]) -> String {
-    let lines: Vec<String> = commands.iter().map(|command| format!("{command}\n")).collect();
+    let lines: Vec<String> = commands
+        .iter()
+        .map(|command| format!("{command}\n"))
+        .collect();
     format!("# {title}\n{}", lines.join("\n"))
 }

@@ -1,5 +1,5 @@
-//! Random numbers from a seed. Each purpose has its own stream, so that an extra number in one place does not change
-//! the others.
+//! Random numbers from a seed. Each purpose has its own stream, so that an extra number in one
+//! place does not change the others.
 
 use std::time::Duration;
 
@@ -18,9 +18,13 @@ impl SimRng {
         // FNV-1a hash of the name.
         let name = purpose
             .bytes()
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+                (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+            });
         let mut parent = Self { state: seed ^ name };
-        Self { state: parent.next_u64() }
+        Self {
+            state: parent.next_u64(),
+        }
     }
 
     /// Returns the next number of the `SplitMix64` generator (Steele, Lea, Flood 2014).
@@ -75,7 +79,9 @@ mod tests {
     fn durations_include_both_ends_of_the_range() {
         let mut rng = SimRng::new(3);
         let range = (Duration::from_micros(5), Duration::from_micros(8));
-        let drawn: std::collections::BTreeSet<_> = (0..200).map(|_| rng.duration_in(range).as_micros()).collect();
+        let drawn: std::collections::BTreeSet<_> = (0..200)
+            .map(|_| rng.duration_in(range).as_micros())
+            .collect();
         assert_eq!(drawn, (5..=8).collect());
     }
 }

@@ -22,7 +22,9 @@ fn fault(text: &str) -> Fault {
 }
 
 fn run(world: &mut World, seconds: u64) {
-    world.run_for(Duration::from_secs(seconds)).unwrap_or_else(|violation| panic!("{violation}"));
+    world
+        .run_for(Duration::from_secs(seconds))
+        .unwrap_or_else(|violation| panic!("{violation}"));
 }
 
 fn ends(world: &mut World) -> Vec<OutcomeStatus> {
@@ -34,7 +36,10 @@ fn ends(world: &mut World) -> Vec<OutcomeStatus> {
         },
         _ => None,
     };
-    events.into_iter().filter_map(|(_, event)| end(event)).collect()
+    events
+        .into_iter()
+        .filter_map(|(_, event)| end(event))
+        .collect()
 }
 
 #[test]
@@ -45,7 +50,10 @@ fn dead_leader_is_replaced_by_in_sync_replicas() {
     run(&mut world, 1);
     assert_eq!(ends(&mut world), [OutcomeStatus::Done]);
     let truth = world.kafka().truth();
-    let led: Vec<_> = truth.partitions().filter_map(|id| truth.leader(id)).collect();
+    let led: Vec<_> = truth
+        .partitions()
+        .filter_map(|id| truth.leader(id))
+        .collect();
     assert_eq!(led.len(), 6);
     assert!(!led.contains(&BrokerId(1)), "{led:?}");
 }
@@ -56,14 +64,21 @@ fn audit_log_survives_a_crash_of_the_leader() {
     run(&mut world, 30);
     let leader = world.leader().expect("the trio has a leader");
     world.inflict(&fault("kill b1")).expect("b1 is running");
-    world.run_for(Duration::from_millis(40)).expect("no violation");
+    world
+        .run_for(Duration::from_millis(40))
+        .expect("no violation");
     world.crash(leader).expect("the leader is running");
     run(&mut world, 5);
     assert!(world.leader().is_some_and(|other| other != leader));
     world.start(leader).expect("its disk is healthy");
     run(&mut world, 10);
-    let heads: Vec<_> = [1, 2, 3].map(|id| world.state_of(NodeId(id)).map(|state| state.head)).into();
-    assert!(heads.iter().all(|head| head.is_some() && *head == heads[0]), "{heads:?}");
+    let heads: Vec<_> = [1, 2, 3]
+        .map(|id| world.state_of(NodeId(id)).map(|state| state.head))
+        .into();
+    assert!(
+        heads.iter().all(|head| head.is_some() && *head == heads[0]),
+        "{heads:?}"
+    );
 }
 
 #[test]
@@ -71,13 +86,28 @@ fn request_to_a_dead_leader_is_answered() {
     let mut world = world(8);
     run(&mut world, 30);
     let leader = world.leader().expect("the trio has a leader");
-    let follower = [1, 2, 3].map(NodeId).into_iter().find(|node| *node != leader).expect("there are three nodes");
+    let follower = [1, 2, 3]
+        .map(NodeId)
+        .into_iter()
+        .find(|node| *node != leader)
+        .expect("there are three nodes");
     world.crash(leader).expect("the leader is running");
-    let pause = RequestBody::Pause { reason: "a drill".parse().expect("a reason") };
+    let pause = RequestBody::Pause {
+        reason: "a drill".parse().expect("a reason"),
+    };
     let ticket = world.send_operator_request(follower, "ada", pause);
     run(&mut world, 10);
     let answer = world.take_answer(ticket);
-    assert!(matches!(answer, Some(OperatorResponse::Done { record: Some(_), .. })), "{answer:?}");
+    assert!(
+        matches!(
+            answer,
+            Some(OperatorResponse::Done {
+                record: Some(_),
+                ..
+            })
+        ),
+        "{answer:?}"
+    );
 }
 
 #[test]
@@ -109,8 +139,14 @@ fn wall_clock_jump_changes_nothing() {
 fn consumers_do_not_change_the_run() {
     let play = |consumers| {
         let mut kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);
-        kafka.topics[0].write_rate = WriteRate { acks_all_per_s: 20, acks_one_per_s: 1_000 };
-        let mut world = World::new(&WorldSetup { consumers, ..WorldSetup::new(11, kafka) });
+        kafka.topics[0].write_rate = WriteRate {
+            acks_all_per_s: 20,
+            acks_one_per_s: 1_000,
+        };
+        let mut world = World::new(&WorldSetup {
+            consumers,
+            ..WorldSetup::new(11, kafka)
+        });
         run(&mut world, 15);
         for text in ["stop b2", "client-freeze b3", "kill b1"] {
             world.inflict(&fault(text)).expect("the broker is running");
@@ -126,39 +162,71 @@ fn consumers_do_not_change_the_run() {
     assert_eq!(alone, beside);
     assert!(0 < with.lost_acks_one, "records that only b1 had");
     assert!(100 < with.reads && whole, "{with:?}");
-    assert_eq!(Statistics { reads: with.reads, ..without }, with);
+    assert_eq!(
+        Statistics {
+            reads: with.reads,
+            ..without
+        },
+        with
+    );
 }
 
 /// Returns how many partitions refuse writes.
 fn refusing(world: &World) -> usize {
     let truth = world.kafka().truth();
-    truth.partitions().filter(|id| !truth.accepts_writes(*id, Acks::All, Listener::Clients)).count()
+    truth
+        .partitions()
+        .filter(|id| !truth.accepts_writes(*id, Acks::All, Listener::Clients))
+        .count()
 }
 
-/// Asks whether a broker may be restarted while others have faults, and then shuts it down. Returns whether it was allowed,
-/// and how many partitions refused writes before and after.
+/// Asks whether a broker may be restarted while others have faults, and then shuts it down. Returns
+/// whether it was allowed, and how many partitions refused writes before and after.
 fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
     let mut kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 12, 3);
-    kafka.topics[0].write_rate = WriteRate { acks_all_per_s: 100, acks_one_per_s: 0 };
-    let policy = Policy { mode: Mode::Observe, ..Policy::default() };
-    let mut world = World::new(&WorldSetup { policy, ..WorldSetup::new(11, kafka) });
+    kafka.topics[0].write_rate = WriteRate {
+        acks_all_per_s: 100,
+        acks_one_per_s: 0,
+    };
+    let policy = Policy {
+        mode: Mode::Observe,
+        ..Policy::default()
+    };
+    let mut world = World::new(&WorldSetup {
+        policy,
+        ..WorldSetup::new(11, kafka)
+    });
     world.allow_questions();
     run(&mut world, 15);
     for text in faults {
         world.inflict(&fault(text)).expect("the broker is running");
     }
     run(&mut world, seconds);
-    let check = RestartCheck { broker: BrokerId(broker), interruption: Interruption::Forbidden };
+    let check = RestartCheck {
+        broker: BrokerId(broker),
+        interruption: Interruption::Forbidden,
+    };
     let leader = world.leader().expect("the trio has a leader");
     let ticket = world.send_operator_request(leader, "ada", RequestBody::RestartCheck(check));
     run(&mut world, 2);
-    let Some(OperatorResponse::RestartCheck(answer)) = world.take_answer(ticket) else { panic!("no answer") };
+    let Some(OperatorResponse::RestartCheck(answer)) = world.take_answer(ticket) else {
+        panic!("no answer")
+    };
     let before = refusing(&world);
-    world.inflict(&fault(&format!("terminate b{broker}"))).expect("the broker is running");
+    world
+        .inflict(&fault(&format!("terminate b{broker}")))
+        .expect("the broker is running");
     run(&mut world, 3);
     let after = refusing(&world);
-    let relieved = answer.relieved.values().map(|count| usize::try_from(*count).unwrap()).sum::<usize>();
-    assert!(!answer.may_restart || before.saturating_sub(after) <= relieved, "{faults:?}, {broker}: {answer:?}");
+    let relieved = answer
+        .relieved
+        .values()
+        .map(|count| usize::try_from(*count).unwrap())
+        .sum::<usize>();
+    assert!(
+        !answer.may_restart || before.saturating_sub(after) <= relieved,
+        "{faults:?}, {broker}: {answer:?}"
+    );
     (answer.may_restart, before, after)
 }
 
@@ -176,5 +244,8 @@ fn restart_is_allowed_if_it_stops_nothing() {
     assert_eq!(restart(1, &["disk-freeze b1"], 45), (true, 3, 0));
     assert_eq!(restart(4, &["disk-freeze b1"], 45), (false, 3, 9));
     assert_eq!(restart(1, &["client-freeze b1"], 10), (true, 3, 0));
-    assert_eq!(restart(4, &["kill b2", "replication-freeze b1"], 45), (false, 3, 9));
+    assert_eq!(
+        restart(4, &["kill b2", "replication-freeze b1"], 45),
+        (false, 3, 9)
+    );
 }

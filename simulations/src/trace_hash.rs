@@ -1,4 +1,5 @@
-//! A hash of everything that happened in a simulation. The same seed gives the same hash in every process and build.
+//! A hash of everything that happened in a simulation. The same seed gives the same hash in every
+//! process and build.
 
 use std::fmt;
 
@@ -10,15 +11,24 @@ pub struct TraceHash {
 
 impl Default for TraceHash {
     fn default() -> Self {
-        Self { high: 0x243f_6a88_85a3_08d3, low: 0x1319_8a2e_0370_7344 }
+        Self {
+            high: 0x243f_6a88_85a3_08d3,
+            low: 0x1319_8a2e_0370_7344,
+        }
     }
 }
 
 impl TraceHash {
     pub(crate) fn fold(&mut self, word: u64) {
         // Two multiply-rotate lanes. The hash does not need to resist attacks.
-        self.high = (self.high ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-        self.low = self.low.wrapping_add(word ^ self.high).wrapping_mul(0xff51_afd7_ed55_8ccd).rotate_left(31);
+        self.high = (self.high ^ word)
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .rotate_left(29);
+        self.low = self
+            .low
+            .wrapping_add(word ^ self.high)
+            .wrapping_mul(0xff51_afd7_ed55_8ccd)
+            .rotate_left(31);
     }
 
     pub(crate) fn fold_bytes(&mut self, bytes: &[u8]) {

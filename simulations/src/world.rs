@@ -1,5 +1,5 @@
-//! The simulated world: three Tanist nodes, their network, a Kafka cluster, a reviewer and operators, with one
-//! simulated clock. Scenarios and random runs decide which faults happen.
+//! The simulated world: three Tanist nodes, their network, a Kafka cluster, a reviewer and
+//! operators, with one simulated clock. Scenarios and random runs decide which faults happen.
 
 mod deliver;
 mod kafka_faults;
@@ -40,7 +40,8 @@ use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use operator::SimulatedOperator;
 
-/// Returns the [`Scene`] for the checks. A macro, so that other fields of the world can be borrowed at the same time.
+/// Returns the [`Scene`] for the checks. A macro, so that other fields of the world can be borrowed
+/// at the same time.
 macro_rules! scene {
     ($world:ident) => {
         $crate::checks::Scene {
@@ -66,7 +67,8 @@ pub struct WorldSetup {
     pub policy: Policy,
     pub reviewer: SimulatedReviewer,
     pub consumers: bool,
-    /// Whether the nodes have an `isolate.command`. It kills the broker, which starts again when its faults are over.
+    /// Whether the nodes have an `isolate.command`. It kills the broker, which starts again when
+    /// its faults are over.
     pub isolates: bool,
     pub bug: InjectedBug,
     /// How often an operator approves plans and restarts unregistered brokers. `None` means never.
@@ -78,7 +80,10 @@ impl WorldSetup {
         Self {
             seed,
             kafka,
-            policy: Policy { mode: Mode::Auto, ..Policy::default() },
+            policy: Policy {
+                mode: Mode::Auto,
+                ..Policy::default()
+            },
             reviewer: SimulatedReviewer::Off,
             consumers: false,
             isolates: false,
@@ -126,7 +131,8 @@ pub struct World {
     muted: Option<String>,
 }
 
-/// An input for one incarnation of a process. `None` tells a slow process to take its next waiting input.
+/// An input for one incarnation of a process. `None` tells a slow process to take its next waiting
+/// input.
 #[derive(Debug)]
 struct ScheduledInput {
     to: NodeId,
@@ -151,7 +157,8 @@ pub struct Statistics {
     pub reads: u64,
     /// acks=1 records that were lost with their leader. Kafka allows this.
     pub lost_acks_one: u64,
-    /// Fast failovers that have cost replicas in a race that Tanist cannot win. Check S10 lets them pass.
+    /// Fast failovers that have cost replicas in a race that Tanist cannot win. Check S10 lets them
+    /// pass.
     pub unavoidable_losses: u64,
 }
 
@@ -181,10 +188,16 @@ impl World {
         };
         let mut clocks = SimRng::for_purpose(plan.seed, "clocks");
         let kafka = Kafka::new(&adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
-        let consumers =
-            if plan.consumers { Consumers::new(plan.seed, &plan.kafka, &kafka) } else { Consumers::default() };
+        let consumers = if plan.consumers {
+            Consumers::new(plan.seed, &plan.kafka, &kafka)
+        } else {
+            Consumers::default()
+        };
         let truth = kafka.truth();
-        let initial_orders = truth.partitions().filter_map(|id| Some((id, truth.replicas(id)?.to_vec()))).collect();
+        let initial_orders = truth
+            .partitions()
+            .filter_map(|id| Some((id, truth.replicas(id)?.to_vec())))
+            .collect();
         let mut world = Self {
             now: plan.kafka.start,
             wall_start_ms: WALL_START_MS,
@@ -192,7 +205,10 @@ impl World {
             kafka,
             output_buffer: Vec::new(),
             consumers,
-            machines: voters.map(|id| (id, Machine::new(id, &setup, &mut clocks))).into_iter().collect(),
+            machines: voters
+                .map(|id| (id, Machine::new(id, &setup, &mut clocks)))
+                .into_iter()
+                .collect(),
             setup,
             net: Net::new(SimRng::for_purpose(plan.seed, "links")),
             rngs: WorldRngs {
@@ -217,7 +233,9 @@ impl World {
             initial_orders,
             cluster_watcher: None,
             outage_meter: None,
-            operator: plan.operator_interval.map(|every| SimulatedOperator::new(every, plan.kafka.start)),
+            operator: plan
+                .operator_interval
+                .map(|every| SimulatedOperator::new(every, plan.kafka.start)),
             muted: None,
         };
         for id in voters {
@@ -241,7 +259,8 @@ impl World {
         self.run_until(end)
     }
 
-    /// Lets time pass until the timeline gets such an event, and returns whether it has within `span`.
+    /// Lets time pass until the timeline gets such an event, and returns whether it has within
+    /// `span`.
     ///
     /// Errors: the first invariant that is violated.
     pub fn run_until_event(
@@ -251,9 +270,17 @@ impl World {
     ) -> Result<bool, Violation> {
         let (end, known) = (self.now.plus(span), self.timeline.len());
         while self.now < end {
-            let next = [self.event_queue.next_at(), self.kafka.next_due()].into_iter().flatten().fold(end, Ord::min);
+            let next = [self.event_queue.next_at(), self.kafka.next_due()]
+                .into_iter()
+                .flatten()
+                .fold(end, Ord::min);
             self.run_for(next.since(self.now))?;
-            if self.timeline.iter().skip(known).any(|(_, event)| is_wanted(event)) {
+            if self
+                .timeline
+                .iter()
+                .skip(known)
+                .any(|(_, event)| is_wanted(event))
+            {
                 return Ok(true);
             }
         }
@@ -263,14 +290,21 @@ impl World {
     fn run_until(&mut self, end: Timestamp) -> Result<(), Violation> {
         loop {
             let (node_due, kafka_due) = (self.event_queue.next_at(), self.kafka.next_due());
-            if let Some(at) = self.consumers_due(node_due, kafka_due).filter(|at| *at <= end) {
+            if let Some(at) = self
+                .consumers_due(node_due, kafka_due)
+                .filter(|at| *at <= end)
+            {
                 self.measure_until(at);
                 self.now = self.now.max(at);
                 self.consumers.run_next(&mut self.kafka);
                 continue;
             }
-            let kafka_first = kafka_due.is_some_and(|kafka_due| node_due.is_none_or(|node_due| kafka_due <= node_due));
-            let Some(at) = (if kafka_first { kafka_due } else { node_due }).filter(|at| *at <= end) else { break };
+            let kafka_first = kafka_due
+                .is_some_and(|kafka_due| node_due.is_none_or(|node_due| kafka_due <= node_due));
+            let Some(at) = (if kafka_first { kafka_due } else { node_due }).filter(|at| *at <= end)
+            else {
+                break;
+            };
             self.measure_until(at);
             self.now = self.now.max(at);
             if kafka_first {
@@ -291,9 +325,14 @@ impl World {
     }
 
     /// Returns when the next event of a consumer is due, if it comes before all others.
-    fn consumers_due(&self, node_due: Option<Timestamp>, kafka_due: Option<Timestamp>) -> Option<Timestamp> {
+    fn consumers_due(
+        &self,
+        node_due: Option<Timestamp>,
+        kafka_due: Option<Timestamp>,
+    ) -> Option<Timestamp> {
         let at = self.consumers.next_at()?;
-        let first = node_due.is_none_or(|node_due| at <= node_due) && kafka_due.is_none_or(|kafka_due| at < kafka_due);
+        let first = node_due.is_none_or(|node_due| at <= node_due)
+            && kafka_due.is_none_or(|kafka_due| at < kafka_due);
         first.then_some(at)
     }
 
@@ -308,7 +347,8 @@ impl World {
         }
     }
 
-    /// Turns off the reports of a check, to find out whether another check reports the same problem.
+    /// Turns off the reports of a check, to find out whether another check reports the same
+    /// problem.
     pub fn mute(&mut self, number: &str) {
         self.muted = Some(number.to_owned());
     }
@@ -318,8 +358,8 @@ impl World {
         self.cluster_watcher = Some(ClusterWatcher::new(&self.kafka));
     }
 
-    /// Lets the nodes remember what they observe, so that they can answer questions. This costs time, so random worlds do
-    /// without it.
+    /// Lets the nodes remember what they observe, so that they can answer questions. This costs
+    /// time, so random worlds do without it.
     pub fn allow_questions(&mut self) {
         for machine in self.machines.values_mut() {
             let monitor = machine.monitor.insert(SharedMonitor::default());
@@ -336,19 +376,28 @@ impl World {
 
     /// Returns whether the process of a node runs.
     pub fn has_process(&self, id: NodeId) -> bool {
-        self.machines.get(&id).is_some_and(|machine| machine.process.is_some())
+        self.machines
+            .get(&id)
+            .is_some_and(|machine| machine.process.is_some())
     }
 
     /// Returns the time of a node's own clocks.
     pub fn time_of(&self, id: NodeId) -> Option<Now> {
         let clock = self.machines.get(&id)?.clock;
-        Some(Now { at: clock.local(self.now), wall_ms: clock.wall_ms(self.now) })
+        Some(Now {
+            at: clock.local(self.now),
+            wall_ms: clock.wall_ms(self.now),
+        })
     }
 
     /// Sets all wall clocks, so that they show `wall_ms` at the start of the simulation.
     pub fn set_wall_clocks(&mut self, wall_ms: u64) {
-        let by = i64::try_from(wall_ms).unwrap_or_default().saturating_sub_unsigned(self.wall_start_ms);
-        self.machines.values_mut().for_each(|machine| machine.clock.shift_wall_clock(by));
+        let by = i64::try_from(wall_ms)
+            .unwrap_or_default()
+            .saturating_sub_unsigned(self.wall_start_ms);
+        self.machines
+            .values_mut()
+            .for_each(|machine| machine.clock.shift_wall_clock(by));
         self.wall_start_ms = wall_ms;
     }
 
@@ -357,7 +406,8 @@ impl World {
         self.outage_meter = Some(OutageMeter::new(&self.kafka, self.now));
     }
 
-    /// Returns what the comparison with Kafka alone needs, or `None` if [`Self::measure_outages`] was not called.
+    /// Returns what the comparison with Kafka alone needs, or `None` if [`Self::measure_outages`]
+    /// was not called.
     pub(crate) fn experience(&self) -> Option<Experience<'_>> {
         let truth = self.kafka.truth();
         Some(Experience {
@@ -389,8 +439,16 @@ impl World {
     }
 
     pub fn statistics(&self) -> Statistics {
-        let (reads, lost_acks_one) = (self.consumers.fetches(), self.kafka.truth().lost_unreplicated());
-        Statistics { reads, lost_acks_one, unavoidable_losses: self.checks.unavoidable_losses(), ..self.statistics }
+        let (reads, lost_acks_one) = (
+            self.consumers.fetches(),
+            self.kafka.truth().lost_unreplicated(),
+        );
+        Statistics {
+            reads,
+            lost_acks_one,
+            unavoidable_losses: self.checks.unavoidable_losses(),
+            ..self.statistics
+        }
     }
 
     /// Returns whether no acks=all record is lost, and no record that a consumer has read.
@@ -435,26 +493,37 @@ impl World {
             tanist_core::control::event::NodeRole::Leader(term) => Some((term, machine.id)),
             _ => None,
         };
-        self.machines.values().filter_map(leading).max().map(|(_, id)| id)
+        self.machines
+            .values()
+            .filter_map(leading)
+            .max()
+            .map(|(_, id)| id)
     }
 
     pub fn state_of(&self, id: NodeId) -> Option<&tanist_core::control::state::State> {
         Some(self.machines.get(&id)?.process.as_ref()?.controller.state())
     }
 
-    /// Returns a plan, incident or replica order that is not finished although everything has been healthy for a while.
+    /// Returns a plan, incident or replica order that is not finished although everything has been
+    /// healthy for a while.
     pub fn unfinished(&self) -> Option<Violation> {
         let scene = scene!(self);
-        self.checks.unfinished(scene).or_else(|| self.unrestored_order(scene))
+        self.checks
+            .unfinished(scene)
+            .or_else(|| self.unrestored_order(scene))
     }
 
     fn unrestored_order(&self, scene: Scene<'_>) -> Option<Violation> {
         let truth = self.kafka.truth();
-        let demotions = self.leader().and_then(|leader| self.state_of(leader)).map(|state| &state.demotions);
+        let demotions = self
+            .leader()
+            .and_then(|leader| self.state_of(leader))
+            .map(|state| &state.demotions);
         let wrong = self.initial_orders.iter().find_map(|(id, order)| {
             let replicas = truth.replicas(*id)?;
             // A failback leaves a demoted broker at the end.
-            let has_demoted = demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
+            let has_demoted =
+                demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
             (!has_demoted && !self.checks.has_wanted_replicas(*id, order, replicas))
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });

@@ -2,8 +2,8 @@
 
 use reqwest::{Client, ClientBuilder, Response, redirect, retry};
 
-/// Returns a builder for requests to `url`. Requests carry secrets and may change something, so the client follows no
-/// redirect and repeats nothing by itself.
+/// Returns a builder for requests to `url`. Requests carry secrets and may change something, so the
+/// client follows no redirect and repeats nothing by itself.
 pub fn http_client(url: &str) -> ClientBuilder {
     install_ring();
     let builder = Client::builder()
@@ -12,7 +12,11 @@ pub fn http_client(url: &str) -> ClientBuilder {
         .retry(retry::never())
         .referer(false);
     // Plain HTTP must work on machines without certificates.
-    if url.starts_with("http:") { builder.tls_certs_only([]) } else { builder }
+    if url.starts_with("http:") {
+        builder.tls_certs_only([])
+    } else {
+        builder
+    }
 }
 
 /// Installs ring as the TLS provider of this process, unless there is one already.
@@ -22,7 +26,10 @@ pub fn install_ring() {
 }
 
 /// Reads the body of a response, but stops soon after `bytes_max`.
-pub(super) async fn read_body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, reqwest::Error> {
+pub(super) async fn read_body(
+    mut response: Response,
+    bytes_max: usize,
+) -> Result<Vec<u8>, reqwest::Error> {
     let mut body = Vec::new();
     while body.len() <= bytes_max
         && let Some(chunk) = response.chunk().await?
@@ -32,7 +39,8 @@ pub(super) async fn read_body(mut response: Response, bytes_max: usize) -> Resul
     Ok(body)
 }
 
-/// Returns the innermost cause, such as "connection refused". reqwest's own message says little and contains the URL.
+/// Returns the innermost cause, such as "connection refused". reqwest's own message says little and
+/// contains the URL.
 pub(super) fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(cause) = error.source() {
         error = cause;

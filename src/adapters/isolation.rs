@@ -27,15 +27,22 @@ pub struct Isolator<A> {
 
 impl<A: Actuator> Actuator for Isolator<A> {
     async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
-        let (Action::Isolate { broker }, Some((program, arguments))) = (&step.action, self.command.split_first())
+        let (Action::Isolate { broker }, Some((program, arguments))) =
+            (&step.action, self.command.split_first())
         else {
             return self.kafka.apply(step, term, within).await;
         };
         let result = match run(program, arguments, *broker, TIME_LIMIT).await {
-            Ok(()) => Ok(StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() }),
+            Ok(()) => Ok(StepStatus::Done {
+                applied: PartitionSet::default(),
+                refused: Vec::new(),
+            }),
             Err(why) => Err(ApplyError::Refused(StepRefusal::CommandFailed, why)),
         };
-        Applied { result, open_request: None }
+        Applied {
+            result,
+            open_request: None,
+        }
     }
 
     async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
@@ -43,26 +50,53 @@ impl<A: Actuator> Actuator for Isolator<A> {
     }
 }
 
-/// Runs the program without a shell. The error goes into the audit log, so it leaves out the arguments: they may contain a
-/// password. The program does not get the variables with Tanist's own secrets.
-async fn run(program: &str, arguments: &[String], broker: BrokerId, limit: Duration) -> Result<(), String> {
+/// Runs the program without a shell. The error goes into the audit log, so it leaves out the
+/// arguments: they may contain a password. The program does not get the variables with Tanist's own
+/// secrets.
+async fn run(
+    program: &str,
+    arguments: &[String],
+    broker: BrokerId,
+    limit: Duration,
+) -> Result<(), String> {
     let mut command = Command::new(program);
-    command.args(arguments.iter().map(|argument| argument.replace("{broker}", &broker.0.to_string())));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"TANIST_")) {
+    command.args(
+        arguments
+            .iter()
+            .map(|argument| argument.replace("{broker}", &broker.0.to_string())),
+    );
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"TANIST_"))
+    {
         command.env_remove(name);
     }
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    let child = command.spawn().map_err(|error| format!("cannot start {program}: {error}"))?;
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    let child = command
+        .spawn()
+        .map_err(|error| format!("cannot start {program}: {error}"))?;
     let Ok(output) = tokio::time::timeout(limit, child.wait_with_output()).await else {
-        return Err(format!("{program} has not ended within {} s, and was stopped", limit.as_secs_f32()));
+        return Err(format!(
+            "{program} has not ended within {} s, and was stopped",
+            limit.as_secs_f32()
+        ));
     };
     let output = output.map_err(|error| format!("cannot wait for {program}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
     let errors = String::from_utf8_lossy(&output.stderr);
-    let last_line = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it has printed no error");
-    Err(format!("{program} has ended with {}: {last_line}", output.status))
+    let last_line = errors
+        .lines()
+        .rfind(|line| !line.trim().is_empty())
+        .unwrap_or("it has printed no error");
+    Err(format!(
+        "{program} has ended with {}: {last_line}",
+        output.status
+    ))
 }
 
 #[cfg(test)]
@@ -70,17 +104,45 @@ mod tests {
     use super::*;
 
     async fn shell(script: &str, limit: Duration) -> Result<(), String> {
-        run("sh", &["-c".to_owned(), script.to_owned()], BrokerId(7), limit).await
+        run(
+            "sh",
+            &["-c".to_owned(), script.to_owned()],
+            BrokerId(7),
+            limit,
+        )
+        .await
     }
 
     #[tokio::test]
     async fn command_gets_the_broker_and_explains_failures() {
-        assert_eq!(shell("test kafka-{broker} = kafka-7", TIME_LIMIT).await, Ok(()));
-        let failed = shell("echo hello >&2; echo no route to host >&2; exit 255", TIME_LIMIT).await;
-        assert_eq!(failed.unwrap_err(), "sh has ended with exit status: 255: no route to host");
+        assert_eq!(
+            shell("test kafka-{broker} = kafka-7", TIME_LIMIT).await,
+            Ok(())
+        );
+        let failed = shell(
+            "echo hello >&2; echo no route to host >&2; exit 255",
+            TIME_LIMIT,
+        )
+        .await;
+        assert_eq!(
+            failed.unwrap_err(),
+            "sh has ended with exit status: 255: no route to host"
+        );
         let hung = shell("exec sleep 60", Duration::from_millis(100)).await;
-        assert_eq!(hung.unwrap_err(), "sh has not ended within 0.1 s, and was stopped");
-        let missing = run("no-such-program", &["secret".to_owned()], BrokerId(7), TIME_LIMIT).await;
-        assert_eq!(missing.unwrap_err(), "cannot start no-such-program: No such file or directory (os error 2)");
+        assert_eq!(
+            hung.unwrap_err(),
+            "sh has not ended within 0.1 s, and was stopped"
+        );
+        let missing = run(
+            "no-such-program",
+            &["secret".to_owned()],
+            BrokerId(7),
+            TIME_LIMIT,
+        )
+        .await;
+        assert_eq!(
+            missing.unwrap_err(),
+            "cannot start no-such-program: No such file or directory (os error 2)"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Access to Kafka over TCP: the wire protocol, and the network for the code in [`tanist_core::kafka`].
+//! Access to Kafka over TCP: the wire protocol, and the network for the code in
+//! [`tanist_core::kafka`].
 
 mod groups;
 mod requests;
@@ -35,7 +36,8 @@ const OBSERVATIONS_MAX: usize = 1_024;
 pub struct KafkaOptions {
     /// The first brokers to connect to.
     pub bootstrap: Vec<Endpoint>,
-    /// How connections are opened. The rights apply only to the steps of plans; probes can never change Kafka.
+    /// How connections are opened. The rights apply only to the steps of plans; probes can never
+    /// change Kafka.
     pub connect: Options,
     /// The ID of the cluster. If it is not set, the first cluster that answers is accepted.
     pub cluster: Option<ClusterId>,
@@ -48,7 +50,13 @@ impl KafkaOptions {
     /// Returns the options of a node that does not lead.
     pub fn new(bootstrap: Vec<Endpoint>, connect: Options) -> Self {
         let role = watch::channel(NodeRole::Leaderless(Term(0))).1;
-        Self { bootstrap, connect, cluster: None, intervals: PollIntervals::default(), role }
+        Self {
+            bootstrap,
+            connect,
+            cluster: None,
+            intervals: PollIntervals::default(),
+            role,
+        }
     }
 }
 
@@ -64,18 +72,29 @@ pub type KafkaActuator = StepSender<TcpNetwork>;
 impl KafkaProbe {
     /// Starts to observe. Call this within a tokio runtime.
     pub fn start(options: KafkaOptions) -> Self {
-        let ((sender, observations), stop) = (mpsc::channel(OBSERVATIONS_MAX), CancellationToken::new());
+        let ((sender, observations), stop) =
+            (mpsc::channel(OBSERVATIONS_MAX), CancellationToken::new());
         let intervals = options.intervals;
-        let client = Client::new(TcpNetwork::new(options, sender, stop.clone()), intervals, Listener::clients());
+        let client = Client::new(
+            TcpNetwork::new(options, sender, stop.clone()),
+            intervals,
+            Listener::clients(),
+        );
         client.start_probes();
-        Self { client, observations, _tasks: stop.drop_guard() }
+        Self {
+            client,
+            observations,
+            _tasks: stop.drop_guard(),
+        }
     }
 
     /// Returns an actuator for the brokers that this probe finds, and keeps its connections open.
     pub fn start_actuator(&self) -> Arc<KafkaActuator> {
         let actuator = Arc::new(StepSender::new(Arc::clone(&self.client)));
         let connected = Arc::clone(&actuator);
-        self.client.network.spawn(Box::pin(async move { connected.keep_connected().await }));
+        self.client
+            .network
+            .spawn(Box::pin(async move { connected.keep_connected().await }));
         actuator
     }
 }

@@ -1,6 +1,8 @@
-//! Asks a language model for reviews and for messages of the chat, through any server with OpenAI's protocol.
+//! Asks a language model for reviews and for messages of the chat, through any server with OpenAI's
+//! protocol.
 //!
-//! Each question has one deadline. Every failure becomes a [`NoReview`] that says why there is no answer.
+//! Each question has one deadline. Every failure becomes a [`NoReview`] that says why there is no
+//! answer.
 
 mod connection;
 mod exam;
@@ -62,17 +64,23 @@ impl LanguageModel {
     /// Prepares the connection without sending anything yet.
     pub fn new(options: ModelOptions) -> Result<Self, ModelError> {
         let (client, format) = (connect(&options)?, AtomicUsize::new(0));
-        Ok(Self { client, options, format, last_review: Mutex::default(), writing: Mutex::default() })
+        Ok(Self {
+            client,
+            options,
+            format,
+            last_review: Mutex::default(),
+            writing: Mutex::default(),
+        })
     }
 
-    /// Returns the message that follows a conversation, or its beginning. To get more of it, ask again with the same
-    /// conversation. The model writes one message at a time.
+    /// Returns the message that follows a conversation, or its beginning. To get more of it, ask
+    /// again with the same conversation. The model writes one message at a time.
     pub async fn converse(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> ModelTurn {
         let mut progress = {
             let mut writing = self.writing.lock().await;
             let other = writing.take_if(|writing| writing.after != messages);
-            if let Some(other) =
-                other.filter(|other| clock::now().duration_since(other.asked_at) < CHAT_ABANDONED_AFTER)
+            if let Some(other) = other
+                .filter(|other| clock::now().duration_since(other.asked_at) < CHAT_ABANDONED_AFTER)
             {
                 *writing = Some(other);
                 return ModelTurn::Failed(NoReview::Busy);
@@ -82,10 +90,16 @@ impl LanguageModel {
             writing.progress.clone()
         };
         let has_ended = |turn: &ModelTurn| !matches!(turn, ModelTurn::Writing(_));
-        if timeout(CHAT_UPDATE_INTERVAL, progress.wait_for(has_ended)).await.is_err() {
+        if timeout(CHAT_UPDATE_INTERVAL, progress.wait_for(has_ended))
+            .await
+            .is_err()
+        {
             return ModelTurn::Writing(progress.borrow().text().to_owned());
         }
-        self.writing.lock().await.take_if(|writing| writing.after == messages);
+        self.writing
+            .lock()
+            .await
+            .take_if(|writing| writing.after == messages);
         progress.borrow().clone()
     }
 
@@ -95,10 +109,17 @@ impl LanguageModel {
         let task = tokio::spawn(async move {
             let written = timeout(CHAT_TIMEOUT, model.write_message(&after, &tools, &sender)).await;
             sender.send_replace(
-                written.unwrap_or(Err(NoReview::Deadline)).map_or_else(ModelTurn::Failed, ModelTurn::Message),
+                written
+                    .unwrap_or(Err(NoReview::Deadline))
+                    .map_or_else(ModelTurn::Failed, ModelTurn::Message),
             );
         });
-        Writing { after: messages.to_vec(), progress, asked_at: clock::now(), _task: AbortOnDropHandle::new(task) }
+        Writing {
+            after: messages.to_vec(),
+            progress,
+            asked_at: clock::now(),
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 
     async fn write_message(
@@ -108,7 +129,12 @@ impl LanguageModel {
         progress: &watch::Sender<ModelTurn>,
     ) -> Result<ChatMessage, NoReview> {
         let request = chat_request(&self.options, messages, tools, self.format(0));
-        let mut parts = self.client.chat().create_stream_byot::<_, Value>(request).await.map_err(reason)?;
+        let mut parts = self
+            .client
+            .chat()
+            .create_stream_byot::<_, Value>(request)
+            .await
+            .map_err(reason)?;
         let mut answer = Answer::default();
         while let Some(part) = parts.next().await {
             answer.add(&part.map_err(reason)?);
@@ -119,7 +145,11 @@ impl LanguageModel {
 
     /// Returns the format that last worked, or one of those after it.
     fn format(&self, skipped: usize) -> RequestFormat {
-        FORMATS.into_iter().cycle().nth(self.format.load(Ordering::Relaxed) + skipped).unwrap_or_default()
+        FORMATS
+            .into_iter()
+            .cycle()
+            .nth(self.format.load(Ordering::Relaxed) + skipped)
+            .unwrap_or_default()
     }
 
     /// Sends the question in one format after the other, until the server accepts it.
@@ -127,17 +157,29 @@ impl LanguageModel {
         let mut skipped = 0;
         let completion: Value = loop {
             let request = review_request(&self.options, brief, self.format(skipped));
-            match self.client.chat().create_byot(request).await.map_err(reason) {
+            match self
+                .client
+                .chat()
+                .create_byot(request)
+                .await
+                .map_err(reason)
+            {
                 // Servers refuse unknown fields with one of these statuses.
-                Err(NoReview::Refused { status: 400 | 415 | 422 } | NoReview::ServerFailed { status: 501 })
-                    if skipped + 1 < FORMATS.len() =>
-                {
+                Err(
+                    NoReview::Refused {
+                        status: 400 | 415 | 422,
+                    }
+                    | NoReview::ServerFailed { status: 501 },
+                ) if skipped + 1 < FORMATS.len() => {
                     skipped += 1;
                 }
                 answered => break answered?,
             }
         };
-        self.format.store((self.format.load(Ordering::Relaxed) + skipped) % FORMATS.len(), Ordering::Relaxed);
+        self.format.store(
+            (self.format.load(Ordering::Relaxed) + skipped) % FORMATS.len(),
+            Ordering::Relaxed,
+        );
         let mut answer = Answer::default();
         answer.add(&completion);
         Ok(evaluate_reply(brief, &answer.into_text()?))
@@ -151,21 +193,26 @@ impl Reviewer for LanguageModel {
         let Ok(mut last) = timeout(deadline, self.last_review.lock()).await else {
             return skipped_review(brief, NoReview::Busy);
         };
-        if let Some((_, review)) =
-            last.as_ref().filter(|(at, last)| last.brief == *brief && age(*at) < REUSE_REVIEW_FOR)
+        if let Some((_, review)) = last
+            .as_ref()
+            .filter(|(at, last)| last.brief == *brief && age(*at) < REUSE_REVIEW_FOR)
         {
             return review.clone();
         }
         let answered = timeout(deadline.saturating_sub(age(asked_at)), self.ask(brief)).await;
         let review = Review {
             model: Some(self.options.model.clone()),
-            answer: answered.unwrap_or(Err(NoReview::Deadline)).unwrap_or_else(ReviewAnswer::NoReview),
+            answer: answered
+                .unwrap_or(Err(NoReview::Deadline))
+                .unwrap_or_else(ReviewAnswer::NoReview),
             latency_ms: u32::try_from(age(asked_at).as_millis()).unwrap_or(u32::MAX),
             ..skipped_review(brief, NoReview::Off)
         };
         match review.answer {
             ReviewAnswer::Valid(_) => *last = Some((clock::now(), review.clone())),
-            ReviewAnswer::NoReview(reason) => tracing::warn!(%reason, "the language model gave no review"),
+            ReviewAnswer::NoReview(reason) => {
+                tracing::warn!(%reason, "the language model gave no review")
+            }
         }
         review
     }

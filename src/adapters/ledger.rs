@@ -1,7 +1,8 @@
-//! The ledger: connects the Raft peer with its disk and the other nodes, and offers it to the driver as a port.
+//! The ledger: connects the Raft peer with its disk and the other nodes, and offers it to the
+//! driver as a port.
 //!
-//! It has its own task, and its disk has its own thread. A slow sync therefore delays commits, but never the
-//! observation of brokers.
+//! It has its own task, and its disk has its own thread. A slow sync therefore delays commits, but
+//! never the observation of brokers.
 
 mod disk;
 mod task;
@@ -30,7 +31,8 @@ pub struct LedgerOptions {
     pub peer: PeerOptions,
     /// The size of the entries before the newest snapshot that are loaded at the start.
     pub recover_bytes_max: u64,
-    /// The members that the settings name. A leader changes the trio's members to these, one at a time.
+    /// The members that the settings name. A leader changes the trio's members to these, one at a
+    /// time.
     pub configured_members: BTreeSet<NodeId>,
 }
 
@@ -72,7 +74,8 @@ pub struct StartedLedger {
     pub history: mpsc::Receiver<(NodeId, PeerFrame)>,
 }
 
-/// Limits the queue of history frames. If it is full, a frame is dropped and the other node asks again.
+/// Limits the queue of history frames. If it is full, a frame is dropped and the other node asks
+/// again.
 const HISTORY_QUEUE_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -101,8 +104,12 @@ pub enum LedgerError {
 
 /// Reads the last checkpoint of the audit log. Returns `None` if there is none yet.
 pub fn read_checkpoint(store: &RaftStore) -> Result<Option<Checkpoint>, LedgerError> {
-    let Some(bytes) = store.note(CHECKPOINT_NOTE)? else { return Ok(None) };
-    serde_json::from_slice(&bytes).map(Some).map_err(|error| LedgerError::Note(error.to_string()))
+    let Some(bytes) = store.note(CHECKPOINT_NOTE)? else {
+        return Ok(None);
+    };
+    serde_json::from_slice(&bytes)
+        .map(Some)
+        .map_err(|error| LedgerError::Note(error.to_string()))
 }
 
 fn store_id_note(node: NodeId) -> String {
@@ -116,7 +123,9 @@ pub fn known_store_ids(
 ) -> Result<BTreeMap<NodeId, [u8; 16]>, LedgerError> {
     let mut known = BTreeMap::new();
     for node in peers {
-        if let Some(id) = store.note(&store_id_note(node))?.and_then(|bytes| <[u8; 16]>::try_from(bytes.as_ref()).ok())
+        if let Some(id) = store
+            .note(&store_id_note(node))?
+            .and_then(|bytes| <[u8; 16]>::try_from(bytes.as_ref()).ok())
         {
             known.insert(node, id);
         }
@@ -124,8 +133,8 @@ pub fn known_store_ids(
     Ok(known)
 }
 
-/// Starts the ledger with the data in `store`. `inbound` receives events from the connections in `links`. A single node
-/// has none.
+/// Starts the ledger with the data in `store`. `inbound` receives events from the connections in
+/// `links`. A single node has none.
 pub fn start(
     options: LedgerOptions,
     store: RaftStore,
@@ -140,32 +149,71 @@ pub fn start(
     let (commands, command_receiver) = mpsc::unbounded_channel();
     let (event_sender, events) = mpsc::unbounded_channel();
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
-    let task = task::LedgerTask::new(peer, disk, links, event_sender, history_sender, options.configured_members);
-    tokio::spawn(vital(task.run(first_outputs, tick, command_receiver, inbound)));
+    let task = task::LedgerTask::new(
+        peer,
+        disk,
+        links,
+        event_sender,
+        history_sender,
+        options.configured_members,
+    );
+    tokio::spawn(vital(task.run(
+        first_outputs,
+        tick,
+        command_receiver,
+        inbound,
+    )));
     let handle = LedgerHandle { commands };
-    let ledger = RaftLedger { handle: handle.clone(), events };
-    Ok(StartedLedger { ledger, handle, members, history })
+    let ledger = RaftLedger {
+        handle: handle.clone(),
+        events,
+    };
+    Ok(StartedLedger {
+        ledger,
+        handle,
+        members,
+        history,
+    })
 }
 
-/// Transfers the leadership to another node, so that the trio does not have to wait for an election.
+/// Transfers the leadership to another node, so that the trio does not have to wait for an
+/// election.
 ///
-/// Returns at once if this node does not lead. If the transfer takes too long, the node stops anyway and the other
-/// nodes elect a leader. `role` is this node's role as reported to its driver.
-pub async fn transfer_leadership(ledger: &LedgerHandle, me: NodeId, mut role: watch::Receiver<NodeRole>) {
-    let Some(status) = ledger.status(TRANSFER_TIMEOUT).await else { return };
+/// Returns at once if this node does not lead. If the transfer takes too long, the node stops
+/// anyway and the other nodes elect a leader. `role` is this node's role as reported to its driver.
+pub async fn transfer_leadership(
+    ledger: &LedgerHandle,
+    me: NodeId,
+    mut role: watch::Receiver<NodeRole>,
+) {
+    let Some(status) = ledger.status(TRANSFER_TIMEOUT).await else {
+        return;
+    };
     if status.peer.leadership.role != RaftRole::Leading {
         return;
     }
     // Choose the reachable voter with the longest log, because it catches up fastest.
     let up = |node: &NodeId| *node != me && status.links.get(node).is_some_and(|link| link.up);
     let votes = |node: &NodeId| status.peer.members.voters.contains(node);
-    let candidates = status.peer.matched.iter().filter(|(node, _)| up(node) && votes(node));
-    let Some((target, _)) = candidates.max_by_key(|(node, index)| (**index, **node)) else { return };
+    let candidates = status
+        .peer
+        .matched
+        .iter()
+        .filter(|(node, _)| up(node) && votes(node));
+    let Some((target, _)) = candidates.max_by_key(|(node, index)| (**index, **node)) else {
+        return;
+    };
     tracing::info!("transferring the Raft leadership to {target}");
     ledger.command(LedgerCommand::TransferLeadership(*target));
     let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));
-    if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads).await.is_err() {
-        tracing::warn!("{target} did not take over the Raft leadership in time; the other nodes will elect a leader");
+    if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads)
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            "{target} did not take over the Raft leadership in time; the other nodes will elect \
+             a leader"
+        );
     }
 }
 
@@ -183,7 +231,8 @@ impl Ledger for RaftLedger {
     }
 
     fn save_snapshot(&mut self, index: RaftIndex, state: Vec<u8>) {
-        self.handle.command(LedgerCommand::SaveSnapshot { index, state });
+        self.handle
+            .command(LedgerCommand::SaveSnapshot { index, state });
     }
 
     async fn next(&mut self) -> Option<LedgerEvent> {
@@ -202,11 +251,13 @@ impl LedgerHandle {
         self.command(LedgerCommand::Checkpoint(checkpoint));
     }
 
-    /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if there is no checkpoint,
-    /// and `None` if the disk does not answer in time.
+    /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if
+    /// there is no checkpoint, and `None` if the disk does not answer in time.
     pub async fn read_checkpoint(&self, within: Duration) -> Option<ChainHead> {
         let (reply, answer) = oneshot::channel();
-        self.commands.send(LedgerCommand::ReadCheckpoint(reply)).ok()?;
+        self.commands
+            .send(LedgerCommand::ReadCheckpoint(reply))
+            .ok()?;
         let checkpoint = tokio::time::timeout(within, answer).await.ok()?.ok()?;
         Some(checkpoint.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head))
     }

@@ -1,8 +1,9 @@
 //! Sends alerts to people and to other programs.
 //!
-//! One of the three nodes sends at a time. Each receiver has a task of its own, which compares the active alerts with
-//! what the receiver knows. The nodes share this knowledge, so that a node that takes over repeats nothing and loses
-//! nothing. If a node dies while it sends a message, the next one sends the message again.
+//! One of the three nodes sends at a time. Each receiver has a task of its own, which compares the
+//! active alerts with what the receiver knows. The nodes share this knowledge, so that a node that
+//! takes over repeats nothing and loses nothing. If a node dies while it sends a message, the next
+//! one sends the message again.
 
 mod http;
 mod progress;
@@ -49,13 +50,13 @@ pub struct NotifierOptions {
 /// Tests use shorter times.
 #[derive(Debug, Clone, Copy)]
 pub struct NotifierTiming {
-    /// How long an alert must be missing before it counts as ended. A new Raft leader needs some seconds until it knows
-    /// all alerts.
+    /// How long an alert must be missing before it counts as ended. A new Raft leader needs some
+    /// seconds until it knows all alerts.
     pub end_after: Duration,
     /// How often the nodes tell each other everything, in case a message was lost.
     pub share_interval: Duration,
-    /// How long a node that takes over waits for the other nodes' knowledge. Only receivers that would show a message
-    /// twice have to wait.
+    /// How long a node that takes over waits for the other nodes' knowledge. Only receivers that
+    /// would show a message twice have to wait.
     pub takeover_wait: Duration,
     /// How long it also waits for the result of a message that another node was sending.
     pub takeover_wait_for_message: Duration,
@@ -129,14 +130,21 @@ impl Notifier {
         let (problems_sender, problems) = watch::channel(BTreeMap::new());
         let mut tasks = JoinSet::new();
         if options.receivers.is_empty() {
-            return Self { problems, _tasks: tasks };
+            return Self {
+                problems,
+                _tasks: tasks,
+            };
         }
         let options = Arc::new(options);
         let alerts = read_file(&options.file).await;
-        let shared = Arc::new(watch::Sender::new(Shared { alerts, sending_since: None }));
+        let shared = Arc::new(watch::Sender::new(Shared {
+            alerts,
+            sending_since: None,
+        }));
         let problems_sender = Arc::new(problems_sender);
         for receiver in &options.receivers {
-            let task = ReceiverTask::new(receiver.clone(), Arc::clone(&options), Arc::clone(&shared));
+            let task =
+                ReceiverTask::new(receiver.clone(), Arc::clone(&options), Arc::clone(&shared));
             tasks.spawn(task.run(Arc::clone(&problems_sender)));
         }
         tasks.spawn(keep_silences(
@@ -146,9 +154,21 @@ impl Notifier {
             Arc::clone(&problems_sender),
         ));
         tasks.spawn(write_file(options.file.clone(), shared.subscribe()));
-        tasks.spawn(share(shared.subscribe(), inputs.to_peers, options.timing.share_interval));
-        tasks.spawn(follow(options, shared, inputs.notifications, inputs.from_peers));
-        Self { problems, _tasks: tasks }
+        tasks.spawn(share(
+            shared.subscribe(),
+            inputs.to_peers,
+            options.timing.share_interval,
+        ));
+        tasks.spawn(follow(
+            options,
+            shared,
+            inputs.notifications,
+            inputs.from_peers,
+        ));
+        Self {
+            problems,
+            _tasks: tasks,
+        }
     }
 }
 
@@ -161,11 +181,24 @@ pub async fn send_sample(
 ) -> Result<(), DeliveryError> {
     let now_wall_ms = clock::wall_ms();
     let (deliveries, ended_wall_ms) = (BTreeMap::new(), None);
-    let mut alert = SentAlert { notification, version: 1, began_with: 1, ended_wall_ms, deliveries };
+    let mut alert = SentAlert {
+        notification,
+        version: 1,
+        began_with: 1,
+        ended_wall_ms,
+        deliveries,
+    };
     let mut known = Delivery::default();
     for change in [AlertUpdate::Opened, AlertUpdate::Closed] {
         alert.ended_wall_ms = (change == AlertUpdate::Closed).then_some(now_wall_ms);
-        let message = Message { cluster, page: None, change, alert: &alert, known: &known, now_wall_ms };
+        let message = Message {
+            cluster,
+            page: None,
+            change,
+            alert: &alert,
+            known: &known,
+            now_wall_ms,
+        };
         let message_id = receiver.send(message, ca).await?;
         progress::note_delivery(&mut known, &alert, change, message_id, now_wall_ms);
     }
@@ -221,7 +254,11 @@ async fn follow(
 }
 
 /// Tells the other nodes what this node knows: at once after a change, and again after a while.
-async fn share(mut shared: watch::Receiver<Shared>, to_peers: mpsc::Sender<SentAlerts>, interval: Duration) {
+async fn share(
+    mut shared: watch::Receiver<Shared>,
+    to_peers: mpsc::Sender<SentAlerts>,
+    interval: Duration,
+) {
     loop {
         let alerts = shared.borrow_and_update().alerts.clone();
         if !alerts.is_empty() && to_peers.send(alerts).await.is_err() {
@@ -234,9 +271,17 @@ async fn share(mut shared: watch::Receiver<Shared>, to_peers: mpsc::Sender<SentA
 }
 
 async fn read_file(path: &Path) -> SentAlerts {
-    let stored = tokio::fs::read(path).await.ok().and_then(|text| serde_json::from_slice::<StoredAlerts>(&text).ok());
-    let age = |stored: &StoredAlerts| Duration::from_millis(clock::wall_ms().saturating_sub(stored.stored_wall_ms));
-    stored.filter(|stored| age(stored) < FILE_AGE_MAX).map(|stored| stored.alerts).unwrap_or_default()
+    let stored = tokio::fs::read(path)
+        .await
+        .ok()
+        .and_then(|text| serde_json::from_slice::<StoredAlerts>(&text).ok());
+    let age = |stored: &StoredAlerts| {
+        Duration::from_millis(clock::wall_ms().saturating_sub(stored.stored_wall_ms))
+    };
+    stored
+        .filter(|stored| age(stored) < FILE_AGE_MAX)
+        .map(|stored| stored.alerts)
+        .unwrap_or_default()
 }
 
 /// Keeps the file up to date. If the disk hangs, only this task waits.
@@ -248,7 +293,10 @@ async fn write_file(path: PathBuf, mut shared: watch::Receiver<Shared>) {
         if alerts == written {
             continue;
         }
-        let stored = StoredAlerts { stored_wall_ms: clock::wall_ms(), alerts };
+        let stored = StoredAlerts {
+            stored_wall_ms: clock::wall_ms(),
+            alerts,
+        };
         let text = serde_json::to_vec(&stored).unwrap_or_default();
         let result = match tokio::fs::write(&part, text).await {
             Ok(()) => tokio::fs::rename(&part, &path).await,

@@ -1,10 +1,11 @@
 //! Connections to the other nodes: length-prefixed prost frames over TCP with mutual TLS.
 //!
-//! Each node opens a connection to every other node and sends on it. It receives on the connections that the others
-//! have opened. A connection starts with a [`handshake`], in which a node can refuse the other with a reason.
+//! Each node opens a connection to every other node and sends on it. It receives on the connections
+//! that the others have opened. A connection starts with a [`handshake`], in which a node can
+//! refuse the other with a reason.
 //!
-//! Sending never blocks. A frame is dropped and counted if there is no connection or if the queue is full. Old Raft
-//! messages are dropped first, because Raft sends them again.
+//! Sending never blocks. A frame is dropped and counted if there is no connection or if the queue
+//! is full. Old Raft messages are dropped first, because Raft sends them again.
 
 mod connection;
 pub mod frame;
@@ -50,10 +51,11 @@ pub enum LinkEvent {
     },
     /// The connection to this node is open.
     Up(NodeId),
-    /// The connection to this node has closed or could not be opened. Frames that were on their way may be lost.
+    /// The connection to this node has closed or could not be opened. Frames that were on their way
+    /// may be lost.
     Down { node: NodeId, why: String },
-    /// The first contact with this node. Store its ID and pass it in [`LinkOptions::known_store_ids`] at the next
-    /// start.
+    /// The first contact with this node. Store its ID and pass it in
+    /// [`LinkOptions::known_store_ids`] at the next start.
     FirstContact { node: NodeId, store_id: [u8; 16] },
     /// One node has refused the other.
     Refused {
@@ -75,7 +77,8 @@ pub struct LinkStatus {
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     #[error(
-        "cannot listen for other nodes on {address}: choose another `node.listen`, or stop the process that uses it"
+        "cannot listen for other nodes on {address}: choose another `node.listen`, or stop the \
+         process that uses it"
     )]
     Listen {
         address: SocketAddr,
@@ -110,10 +113,22 @@ pub struct PeerLinks {
 
 impl PeerLinks {
     /// Listens and connects to all other nodes. An unreachable node is not an error.
-    pub async fn start(options: LinkOptions, events: mpsc::Sender<LinkEvent>) -> Result<Self, LinkError> {
-        let LinkOptions { identity, listen, peers, tls, known_store_ids } = options;
+    pub async fn start(
+        options: LinkOptions,
+        events: mpsc::Sender<LinkEvent>,
+    ) -> Result<Self, LinkError> {
+        let LinkOptions {
+            identity,
+            listen,
+            peers,
+            tls,
+            known_store_ids,
+        } = options;
         let tls = tls::LoadedTls::renewed(tls)?;
-        let failed = |source| LinkError::Listen { address: listen, source };
+        let failed = |source| LinkError::Listen {
+            address: listen,
+            source,
+        };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let shared = Arc::new(Shared {
@@ -125,7 +140,11 @@ impl PeerLinks {
             events,
         });
         let listener = tokio::spawn(inbound::listen(Arc::clone(&shared), listener));
-        let links = Self { shared, listener, address };
+        let links = Self {
+            shared,
+            listener,
+            address,
+        };
         links.set_peers(&peers);
         Ok(links)
     }
@@ -136,12 +155,14 @@ impl PeerLinks {
 
     /// Sends a frame, or drops it as [`SendOutcome`] says. Does not block.
     pub fn send(&self, to: NodeId, frame: PeerFrame) -> SendOutcome {
-        let outbox = lock(&self.shared.outgoing).get(&to).map(|outgoing| Arc::clone(&outgoing.outbox));
+        let outbox = lock(&self.shared.outgoing)
+            .get(&to)
+            .map(|outgoing| Arc::clone(&outgoing.outbox));
         outbox.map_or(SendOutcome::NotConnected, |outbox| outbox.push(frame))
     }
 
-    /// Replaces the list of other nodes: connects to new ones and disconnects from removed ones. Call this within the
-    /// runtime.
+    /// Replaces the list of other nodes: connects to new ones and disconnects from removed ones.
+    /// Call this within the runtime.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, String>) {
         let mut outgoing = lock(&self.shared.outgoing);
         outgoing.retain(|node, link| {
@@ -161,10 +182,21 @@ impl PeerLinks {
         for (node, address) in peers {
             if *node != self.shared.identity.node && !outgoing.contains_key(node) {
                 let outbox = Arc::new(Outbox::default());
-                let dial =
-                    outbound::maintain_link(Arc::clone(&self.shared), *node, address.clone(), Arc::clone(&outbox));
+                let dial = outbound::maintain_link(
+                    Arc::clone(&self.shared),
+                    *node,
+                    address.clone(),
+                    Arc::clone(&outbox),
+                );
                 let task = tokio::spawn(dial).abort_handle();
-                outgoing.insert(*node, OutgoingLink { address: address.clone(), outbox, task });
+                outgoing.insert(
+                    *node,
+                    OutgoingLink {
+                        address: address.clone(),
+                        outbox,
+                        task,
+                    },
+                );
             }
         }
     }
@@ -177,15 +209,22 @@ impl PeerLinks {
     }
 
     pub fn status(&self) -> BTreeMap<NodeId, LinkStatus> {
-        lock(&self.shared.outgoing).iter().map(|(node, link)| (*node, link.outbox.status())).collect()
+        lock(&self.shared.outgoing)
+            .iter()
+            .map(|(node, link)| (*node, link.outbox.status()))
+            .collect()
     }
 }
 
 impl Drop for PeerLinks {
     fn drop(&mut self) {
         self.listener.abort();
-        lock(&self.shared.outgoing).values().for_each(|link| link.task.abort());
-        lock(&self.shared.incoming).values().for_each(AbortHandle::abort);
+        lock(&self.shared.outgoing)
+            .values()
+            .for_each(|link| link.task.abort());
+        lock(&self.shared.incoming)
+            .values()
+            .for_each(AbortHandle::abort);
     }
 }
 
@@ -203,8 +242,10 @@ impl Shared {
             let mut store_ids = lock(&self.known_store_ids);
             match store_ids.get(&peer.node) {
                 Some(known_id) if *known_id != peer.store_id => {
-                    let detail =
-                        format!("{} had another data directory before: run `tanist node rejoin` on it", peer.node);
+                    let detail = format!(
+                        "{} had another data directory before: run `tanist node rejoin` on it",
+                        peer.node
+                    );
                     return Err(Refusal::new(handshake::Reason::StoreChanged, detail));
                 }
                 Some(_) => false,
@@ -212,7 +253,11 @@ impl Shared {
             }
         };
         if first_contact {
-            self.emit(LinkEvent::FirstContact { node: peer.node, store_id: peer.store_id }).await;
+            self.emit(LinkEvent::FirstContact {
+                node: peer.node,
+                store_id: peer.store_id,
+            })
+            .await;
         }
         Ok(())
     }

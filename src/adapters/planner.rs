@@ -12,7 +12,8 @@ use tanist_core::control::planning::PlanningJob;
 /// A plan for a large cluster takes seconds, so the node refuses further requests.
 const WAITING_JOBS_MAX: usize = 8;
 
-/// Everybody may ask for previews. So they have a thread of their own, and changes need not wait for them.
+/// Everybody may ask for previews. So they have a thread of their own, and changes need not wait
+/// for them.
 #[derive(Debug)]
 pub struct Planners {
     pub changes: mpsc::Sender<Box<PlanningJob>>,
@@ -24,22 +25,32 @@ pub struct Planners {
 impl Planners {
     pub fn start() -> io::Result<Self> {
         let (results, planned) = mpsc::channel(1);
-        Ok(Self { changes: start("planner", results.clone())?, previews: start("previews", results)?, planned })
+        Ok(Self {
+            changes: start("planner", results.clone())?,
+            previews: start("previews", results)?,
+            planned,
+        })
     }
 }
 
-/// Starts a thread that makes one plan after the other. It ends when the sender of the jobs is dropped.
+/// Starts a thread that makes one plan after the other. It ends when the sender of the jobs is
+/// dropped.
 fn start(name: &str, results: mpsc::Sender<Event>) -> io::Result<mpsc::Sender<Box<PlanningJob>>> {
     let (jobs, mut waiting) = mpsc::channel::<Box<PlanningJob>>(WAITING_JOBS_MAX);
-    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-        lower_priority();
-        while let Some(job) = waiting.blocking_recv() {
-            // If a plan fails because of a bug, the operator gets no answer. The next plan must still be made.
-            let Ok(planned) = catch_unwind(AssertUnwindSafe(|| job.run().into())) else { continue };
-            if results.blocking_send(planned).is_err() {
-                break;
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || {
+            lower_priority();
+            while let Some(job) = waiting.blocking_recv() {
+                // If a plan fails because of a bug, the operator gets no answer. The next plan must
+                // still be made.
+                let Ok(planned) = catch_unwind(AssertUnwindSafe(|| job.run().into())) else {
+                    continue;
+                };
+                if results.blocking_send(planned).is_err() {
+                    break;
+                }
             }
-        }
-    })?;
+        })?;
     Ok(jobs)
 }

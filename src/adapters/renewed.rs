@@ -26,7 +26,11 @@ impl<T: Clone> Renewed<T> {
     ) -> Result<Self, E> {
         let current = Mutex::new((versions(&files), load()?));
         let load = Box::new(move || load().map_err(|error| error.to_string()));
-        Ok(Self { files, load, current })
+        Ok(Self {
+            files,
+            load,
+            current,
+        })
     }
 
     pub fn get(&self) -> T {
@@ -36,7 +40,9 @@ impl<T: Clone> Renewed<T> {
             match (self.load)() {
                 Ok(renewed) => *current = (versions, renewed),
                 // Perhaps only one of the files is there yet. The next connection tries again.
-                Err(error) => tracing::warn!(%error, "cannot use the changed files; the old ones stay in use"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot use the changed files; the old ones stay in use")
+                }
             }
         }
         current.1.clone()
@@ -44,7 +50,14 @@ impl<T: Clone> Renewed<T> {
 }
 
 fn versions(files: &[PathBuf]) -> Versions {
-    files.iter().map(|file| std::fs::metadata(file).and_then(|found| found.modified()).ok()).collect()
+    files
+        .iter()
+        .map(|file| {
+            std::fs::metadata(file)
+                .and_then(|found| found.modified())
+                .ok()
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -61,11 +74,18 @@ mod tests {
         let write = |text: &str, seconds: u64| {
             std::fs::write(&file, text).unwrap();
             let changed = start + Duration::from_secs(seconds);
-            std::fs::File::options().write(true).open(&file).unwrap().set_modified(changed).unwrap();
+            std::fs::File::options()
+                .write(true)
+                .open(&file)
+                .unwrap()
+                .set_modified(changed)
+                .unwrap();
         };
         write("1", 0);
         let read = file.clone();
-        let number = Renewed::new(vec![file.clone()], move || std::fs::read_to_string(&read).unwrap().parse::<u32>());
+        let number = Renewed::new(vec![file.clone()], move || {
+            std::fs::read_to_string(&read).unwrap().parse::<u32>()
+        });
         let number = number.unwrap();
         assert_eq!(number.get(), 1);
         write("2", 1);

@@ -1,7 +1,8 @@
 //! Ends the process if a task panics that Tanist cannot do without.
 //!
-//! tokio and threads only end the task itself. The node would then go on without observing a broker, for example, and
-//! its vote would be wrong. If the process ends, another node takes over, and systemd starts this one again.
+//! tokio and threads only end the task itself. The node would then go on without observing a
+//! broker, for example, and its vote would be wrong. If the process ends, another node takes over,
+//! and systemd starts this one again.
 
 use std::future::Future;
 
@@ -11,7 +12,9 @@ pub struct EndOnPanic;
 impl Drop for EndOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            tracing::error!("a task has panicked, so this node stops; report the message above as a bug");
+            tracing::error!(
+                "a task has panicked, so this node stops; report the message above as a bug"
+            );
             std::process::exit(1);
         }
     }
@@ -39,9 +42,16 @@ mod tests {
             return drop(runtime.block_on(task));
         }
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.args(["--exact", "adapters::vital::tests::panic_in_a_vital_task_ends_the_process", "--nocapture"]);
+        child.args([
+            "--exact",
+            "adapters::vital::tests::panic_in_a_vital_task_ends_the_process",
+            "--nocapture",
+        ]);
         let output = child.env(IS_CHILD, "1").output().unwrap();
         let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(!output.status.success() && !printed.contains("test result"), "{printed}");
+        assert!(
+            !output.status.success() && !printed.contains("test result"),
+            "{printed}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `tanist node certificates`: creates the certificates with which the three nodes recognise each other, or renews them.
+//! `tanist node certificates`: creates the certificates with which the three nodes recognise each
+//! other, or renews them.
 
 use std::io::Write;
 use std::path::Path;
@@ -14,20 +15,28 @@ pub(crate) fn create(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    let names = issue(hosts, folder)?.iter().map(|file| file.display().to_string()).collect::<Vec<_>>();
+    let names = issue(hosts, folder)?
+        .iter()
+        .map(|file| file.display().to_string())
+        .collect::<Vec<_>>();
     match output {
         OutputFormat::Table => {
             let key = folder.join(AUTHORITY_KEY);
             writeln!(
                 to,
-                "Created {}.\nCopy {AUTHORITY} and the two files of a node to its machine. The certificates are valid for \
-                 {NODE_YEARS} years. To renew them, run this command again with the same folder. Keep {} safe: with \
-                 it, anyone can create a certificate for a node.",
+                "Created {}.\n\
+                 Copy {AUTHORITY} and the two files of a node to its machine. The certificates \
+                 are valid for {NODE_YEARS} years. To renew them, run this command again with the \
+                 same folder. Keep {} safe: with it, anyone can create a certificate for a node.",
                 names.join(", "),
                 key.display()
             )?;
         }
-        OutputFormat::Json => write!(to, "{}", render::json::line("certificates", serde_json::json!(names)))?,
+        OutputFormat::Json => write!(
+            to,
+            "{}",
+            render::json::line("certificates", serde_json::json!(names))
+        )?,
     }
     Ok(ExitStatus::Yes)
 }

@@ -23,13 +23,21 @@ pub(crate) async fn ask(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let reason = Reason::from_sentence(sentence.text());
-    let answer = session.ask(&RequestBody::Interpret { sentence, focus: Focus::default() }).await?;
-    show(session, answer, reason, style, out).await.map(|last| ExitStatus::of_answer(&last))
+    let answer = session
+        .ask(&RequestBody::Interpret {
+            sentence,
+            focus: Focus::default(),
+        })
+        .await?;
+    show(session, answer, reason, style, out)
+        .await
+        .map(|last| ExitStatus::of_answer(&last))
 }
 
 /// Answers one line after the other. An error ends only the current answer.
 ///
-/// The input blocks this task while it waits for a line. The connection to the node has tasks of its own.
+/// The input blocks this task while it waits for a line. The connection to the node has tasks of
+/// its own.
 pub(crate) async fn chat(
     session: &mut impl Respondent,
     mut lines: impl Iterator<Item = std::io::Result<String>>,
@@ -46,7 +54,9 @@ pub(crate) async fn chat(
             out.write_all(PROMPT.as_bytes())?;
         }
         out.flush()?;
-        let Some(line) = lines.next() else { return Ok(ExitStatus::Yes) };
+        let Some(line) = lines.next() else {
+            return Ok(ExitStatus::Yes);
+        };
         let line = line?;
         match line.trim() {
             "" => {}
@@ -104,11 +114,13 @@ mod tests {
                     }
                     OperatorResponse::Said(turn)
                 }
-                RequestBody::Interpret { focus, .. } => OperatorResponse::Interpreted(Box::new(Interpretation {
-                    meaning: Meaning::Command("tanist maintenance list".to_owned()),
-                    others: vec!["tanist change drain b4".to_owned()],
-                    focus: focus.clone(),
-                })),
+                RequestBody::Interpret { focus, .. } => {
+                    OperatorResponse::Interpreted(Box::new(Interpretation {
+                        meaning: Meaning::Command("tanist maintenance list".to_owned()),
+                        others: vec!["tanist change drain b4".to_owned()],
+                        focus: focus.clone(),
+                    }))
+                }
                 _ => {
                     self.asked.push(body.clone());
                     OperatorResponse::Maintenance(std::collections::BTreeMap::new())
@@ -116,74 +128,163 @@ mod tests {
             })
         }
 
-        async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        async fn ask_or_preview(
+            &mut self,
+            body: &RequestBody,
+        ) -> Result<OperatorResponse, AskError> {
             self.ask(body).await
         }
     }
 
-    /// Types the lines, and returns what the chat writes and the node gets. `script` has one turn of the model on each line:
-    /// `tool {arguments}` after a `>`, the status of a failed request after a `!`, the beginning of its text before `...`, or its text.
+    /// Types the lines, and returns what the chat writes and the node gets. `script` has one turn
+    /// of the model on each line: `tool {arguments}` after a `>`, the status of a failed request
+    /// after a `!`, the beginning of its text before `...`, or its text.
     async fn converse(script: &str, typed: &[&str]) -> (String, ScriptedNode) {
         let turn = |line: &str| match (line.strip_prefix('>'), line.strip_prefix('!')) {
             (Some(calls), _) => {
                 let call = |call: &str| {
-                    let (tool, arguments) = call.trim().split_once(' ').unwrap_or((call.trim(), "{}"));
-                    ToolCall { id: "c".to_owned(), tool: tool.to_owned(), arguments: arguments.to_owned() }
+                    let (tool, arguments) =
+                        call.trim().split_once(' ').unwrap_or((call.trim(), "{}"));
+                    ToolCall {
+                        id: "c".to_owned(),
+                        tool: tool.to_owned(),
+                        arguments: arguments.to_owned(),
+                    }
                 };
                 ModelTurn::Message(ChatMessage::Calls(calls.split('&').map(call).collect()))
             }
             (_, Some("")) => ModelTurn::Failed(NoReview::Unreachable),
-            (_, Some(status)) => ModelTurn::Failed(NoReview::Refused { status: status.parse().unwrap() }),
+            (_, Some(status)) => ModelTurn::Failed(NoReview::Refused {
+                status: status.parse().unwrap(),
+            }),
             _ if line.ends_with("...") => ModelTurn::Writing(line.replace("...", "")),
             _ => ModelTurn::Message(ChatMessage::Model(line.to_owned())),
         };
         let turns = script.lines().map(turn).collect();
-        let mut node = ScriptedNode { turns, asked: Vec::new(), heard: Vec::new() };
-        let style = OutputStyle { format: OutputFormat::Table, style: Style::plain(200), terminal_lines: None };
+        let mut node = ScriptedNode {
+            turns,
+            asked: Vec::new(),
+            heard: Vec::new(),
+        };
+        let style = OutputStyle {
+            format: OutputFormat::Table,
+            style: Style::plain(200),
+            terminal_lines: None,
+        };
         let (mut out, lines) = (Vec::new(), typed.iter().map(|line| Ok((*line).to_owned())));
-        chat(&mut node, lines, Prompt::Hidden, style, &mut out).await.unwrap();
+        chat(&mut node, lines, Prompt::Hidden, style, &mut out)
+            .await
+            .unwrap();
         (String::from_utf8(out).unwrap(), node)
     }
 
     #[tokio::test]
     async fn model_looks_things_up_and_answers() {
-        let (endless, thorough) = ("> status\n".repeat(20), "> status\n".repeat(CALLS_MAX) + "Now I know.");
+        let (endless, thorough) = (
+            "> status\n".repeat(20),
+            "> status\n".repeat(CALLS_MAX) + "Now I know.",
+        );
         // What the model does, what the chat must show, and how many requests the node gets.
         let cases: [(&str, &str, usize); 25] = [
-            ("> status\nAll 12 partitions work.", "All 12 partitions work.", 1),
-            ("> status\n> whatif\nb3 is the weak spot.", "> whatif\nb3 is the weak spot.", 2),
-            ("> status & whatif & advise\nBalance the leaders.", "> advise\nBalance the leaders.", 3),
-            ("> restart_check {\"broker\":\"b2\"}\nYes.", "> restart_check{\"broker\":\"b2\"}\nYes.", 1),
+            (
+                "> status\nAll 12 partitions work.",
+                "All 12 partitions work.",
+                1,
+            ),
+            (
+                "> status\n> whatif\nb3 is the weak spot.",
+                "> whatif\nb3 is the weak spot.",
+                2,
+            ),
+            (
+                "> status & whatif & advise\nBalance the leaders.",
+                "> advise\nBalance the leaders.",
+                3,
+            ),
+            (
+                "> restart_check {\"broker\":\"b2\"}\nYes.",
+                "> restart_check{\"broker\":\"b2\"}\nYes.",
+                1,
+            ),
             ("> why {\"question\":\"b2\"}\nIt crashed.", "It crashed.", 1),
-            ("> why {\"question\":\"orders-3 5 min ago\"}\nb1 led it.", "b1 led it.", 1),
+            (
+                "> why {\"question\":\"orders-3 5 min ago\"}\nb1 led it.",
+                "b1 led it.",
+                1,
+            ),
             ("> partitions {\"problem\":\"offline\"}\nNone.", "None.", 1),
-            ("> capacity {\"times\":\"3\"}\nThe disks last.", "The disks last.", 1),
-            ("> report {\"since\":\"2h\"}\nTwo outages.", "Two outages.", 1),
+            (
+                "> capacity {\"times\":\"3\"}\nThe disks last.",
+                "The disks last.",
+                1,
+            ),
+            (
+                "> report {\"since\":\"2h\"}\nTwo outages.",
+                "Two outages.",
+                1,
+            ),
             ("> changes {\"change\":\"chg-31\"}\nIt runs.", "It runs.", 1),
-            ("> suggest_change {\"change\":\"replicas orders 3\"}\nApprove chg-4.", "Approve chg-4.", 1),
+            (
+                "> suggest_change {\"change\":\"replicas orders 3\"}\nApprove chg-4.",
+                "Approve chg-4.",
+                1,
+            ),
             // Mistakes go back to the model.
-            ("> restart_check {\"broker\":\"x\"}\nWhich broker?", "Which broker?", 0),
+            (
+                "> restart_check {\"broker\":\"x\"}\nWhich broker?",
+                "Which broker?",
+                0,
+            ),
             ("> whatif {broken\nWhich broker?", "Which broker?", 0),
-            ("> approve {\"change\":\"chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
-            ("> suggest_change {\"change\":\"approve chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
+            (
+                "> approve {\"change\":\"chg-4\"}\nI cannot do that.",
+                "I cannot do that.",
+                0,
+            ),
+            (
+                "> suggest_change {\"change\":\"approve chg-4\"}\nI cannot do that.",
+                "I cannot do that.",
+                0,
+            ),
             // The chat goes on without the model.
             ("It is fine.", "The model used no tool", 0),
-            ("!", "check llm.url.\nWithout it:\n\n> tanist maintenance list", 1),
+            (
+                "!",
+                "check llm.url.\nWithout it:\n\n> tanist maintenance list",
+                1,
+            ),
             ("> status\n!401", "llm.key_file.\nWithout it:", 2),
             ("!400", "supports tools.\nWithout it:", 1),
-            ("> suggest_change {\"change\":\"replicas orders 3\"}\n!", "It has suggested a change", 1),
-            ("> status\nb2 is...\nb2 is do...\nb2 is down.", "> status\nb2 is down.\n", 1),
-            ("> status\u{1b}[2J\nAll\u{1b}[2J", "> status\\u{1b}[2J\nAll\\u{1b}[2J", 0),
+            (
+                "> suggest_change {\"change\":\"replicas orders 3\"}\n!",
+                "It has suggested a change",
+                1,
+            ),
+            (
+                "> status\nb2 is...\nb2 is do...\nb2 is down.",
+                "> status\nb2 is down.\n",
+                1,
+            ),
+            (
+                "> status\u{1b}[2J\nAll\u{1b}[2J",
+                "> status\\u{1b}[2J\nAll\\u{1b}[2J",
+                0,
+            ),
             (&thorough, "Now I know.", 8),
             (&endless, "found no answer with 8 tools", 9),
-            ("", "> tanist maintenance list\n\nno broker is in maintenance", 1),
+            (
+                "",
+                "> tanist maintenance list\n\nno broker is in maintenance",
+                1,
+            ),
         ];
         for (script, expected, requests) in cases {
             let (text, node) = converse(script, &["what now?"]).await;
             assert!(text.contains(expected), "{script}: {text}");
             assert_eq!(node.asked.len(), requests, "{script}: {:?}", node.asked);
-            let may_wait_only =
-                |body: &RequestBody| !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }));
+            let may_wait_only = |body: &RequestBody| {
+                !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }))
+            };
             assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
         }
     }
@@ -191,8 +292,13 @@ mod tests {
     #[tokio::test]
     async fn chat_says_once_that_it_waits_for_a_slow_model() {
         for (seconds, notices) in [(1, 0), (17, 1)] {
-            let (text, _) = converse(&("...\n".repeat(seconds) + "All is well."), &["what now?"]).await;
-            assert_eq!(text.matches("has not answered for 15 s").count(), notices, "{text}");
+            let (text, _) =
+                converse(&("...\n".repeat(seconds) + "All is well."), &["what now?"]).await;
+            assert_eq!(
+                text.matches("has not answered for 15 s").count(),
+                notices,
+                "{text}"
+            );
             assert!(text.contains("All is well."), "{text}");
         }
     }
@@ -200,21 +306,39 @@ mod tests {
     #[tokio::test]
     async fn sentence_is_the_reason_for_a_change() {
         let (text, chosen) = converse("", &["b4 is on fire", "1"]).await;
-        assert!(text.contains("If you meant something else:\n  1. tanist change drain b4"), "{text}");
-        let (_, suggested) = converse("> suggest_change {\"change\":\"drain 4\"}\nDone.", &["b4 is on fire"]).await;
+        assert!(
+            text.contains("If you meant something else:\n  1. tanist change drain b4"),
+            "{text}"
+        );
+        let (_, suggested) = converse(
+            "> suggest_change {\"change\":\"drain 4\"}\nDone.",
+            &["b4 is on fire"],
+        )
+        .await;
         for node in [chosen, suggested] {
-            let Some(RequestBody::Change(command)) = node.asked.last() else { panic!("{:?}", node.asked) };
+            let Some(RequestBody::Change(command)) = node.asked.last() else {
+                panic!("{:?}", node.asked)
+            };
             assert_eq!(command.reason().map(Reason::text), Some("b4 is on fire"));
         }
     }
 
     #[tokio::test]
     async fn conversation_remembers_what_was_said_but_not_what_tools_answered() {
-        let (text, node) =
-            converse("> status\nb2 is down.\nSince 03:12.", &["what is wrong?", "sources", "since when?"]).await;
-        assert!(text.contains("> status\nno broker is in maintenance"), "{text}");
+        let (text, node) = converse(
+            "> status\nb2 is down.\nSince 03:12.",
+            &["what is wrong?", "sources", "since when?"],
+        )
+        .await;
+        assert!(
+            text.contains("> status\nno broker is in maintenance"),
+            "{text}"
+        );
         let person = |text: &str| ChatMessage::Person(text.to_owned());
         let model = ChatMessage::Model("b2 is down.".to_owned());
-        assert_eq!(node.heard, [person("what is wrong?"), model, person("since when?")]);
+        assert_eq!(
+            node.heard,
+            [person("what is wrong?"), model, person("since when?")]
+        );
     }
 }

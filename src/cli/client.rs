@@ -16,11 +16,12 @@ use tanist_model::ids::RequestId;
 use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer than the trio the client waits. The server waits 3 s longer, and its answer should arrive first.
+/// How much longer than the trio the client waits. The server waits 3 s longer, and its answer
+/// should arrive first.
 const ANSWER_MARGIN: Duration = Duration::from_secs(8);
 
-/// Sends a request once. To repeat it, use the same `id`: the node then carries it out only once. Without TLS files, TCP
-/// uses plain text, which a node accepts only from its own machine.
+/// Sends a request once. To repeat it, use the same `id`: the node then carries it out only once.
+/// Without TLS files, TCP uses plain text, which a node accepts only from its own machine.
 ///
 /// Errors: after [`AskError::Unanswered`], the node may have carried out the request.
 pub(super) async fn send(
@@ -29,22 +30,38 @@ pub(super) async fn send(
     id: RequestId,
     body: &RequestBody,
 ) -> Result<OperatorResponse, AskError> {
-    let unreadable =
-        |error: serde_json::Error| AskError::Unreadable { address: address.clone(), why: error.to_string() };
+    let unreadable = |error: serde_json::Error| AskError::Unreadable {
+        address: address.clone(),
+        why: error.to_string(),
+    };
     let failed = |error: reqwest::Error| {
         let (address, was_sent) = (address.clone(), !error.is_connect());
         let why = anyhow::Error::new(error).root_cause().to_string();
         if was_sent {
-            AskError::Unanswered { address, why, only_reads: body.only_reads() }
+            AskError::Unanswered {
+                address,
+                why,
+                only_reads: body.only_reads(),
+            }
         } else {
             AskError::Unreachable { address, why }
         }
     };
-    let (client, origin) = client(address, tls).map_err(|source| AskError::Tls { address: address.clone(), source })?;
+    let (client, origin) = client(address, tls).map_err(|source| AskError::Tls {
+        address: address.clone(),
+        source,
+    })?;
     let request = client
         .post(origin + command_line::PATH)
         .header(CONTENT_TYPE, "application/json")
-        .body(serde_json::to_vec(&Envelope { version: OPERATOR_VERSION, id, body }).map_err(unreadable)?)
+        .body(
+            serde_json::to_vec(&Envelope {
+                version: OPERATOR_VERSION,
+                id,
+                body,
+            })
+            .map_err(unreadable)?,
+        )
         .timeout(body.rule().within.saturating_add(ANSWER_MARGIN));
     let response = request.send().await.map_err(failed)?;
     let status = response.status();
@@ -53,11 +70,17 @@ pub(super) async fn send(
         return serde_json::from_slice(&json).map_err(unreadable);
     }
     let problem: Value = serde_json::from_slice(&json).unwrap_or_default();
-    let why =
-        problem.get("detail").and_then(Value::as_str).map_or_else(|| status.to_string(), tanist_text::render::escape);
+    let why = problem
+        .get("detail")
+        .and_then(Value::as_str)
+        .map_or_else(|| status.to_string(), tanist_text::render::escape);
     let address = address.clone();
     Err(if status.is_server_error() {
-        AskError::Unanswered { address, why, only_reads: body.only_reads() }
+        AskError::Unanswered {
+            address,
+            why,
+            only_reads: body.only_reads(),
+        }
     } else {
         AskError::Refused { address, why }
     })
@@ -67,16 +90,30 @@ pub(super) async fn send(
 fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, String), TlsError> {
     // It fails only if there is a provider already.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    let unusable = |error: reqwest::Error| TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string());
-    let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).no_proxy();
-    let builder = builder.redirect(redirect::Policy::none()).retry(retry::never()).tls_certs_only([]);
+    let unusable = |error: reqwest::Error| {
+        TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string())
+    };
+    let builder = Client::builder()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .no_proxy();
+    let builder = builder
+        .redirect(redirect::Policy::none())
+        .retry(retry::never())
+        .tls_certs_only([]);
     let (builder, origin) = match (address, tls) {
-        (ApiAddress::Unix(path), _) => (builder.unix_socket(path.as_path()), "http://localhost".to_owned()),
+        (ApiAddress::Unix(path), _) => (
+            builder.unix_socket(path.as_path()),
+            "http://localhost".to_owned(),
+        ),
         (ApiAddress::Tcp(place), None) => (builder, format!("http://{place}")),
         (ApiAddress::Tcp(place), Some(TlsFiles { cert, key, ca })) => {
-            let identity = Identity::from_pem(&[read(cert)?, read(key)?].join(&b'\n')).map_err(unusable)?;
+            let identity =
+                Identity::from_pem(&[read(cert)?, read(key)?].join(&b'\n')).map_err(unusable)?;
             let authorities = Certificate::from_pem_bundle(&read(ca)?).map_err(unusable)?;
-            (builder.identity(identity).tls_certs_only(authorities), format!("https://{place}"))
+            (
+                builder.identity(identity).tls_certs_only(authorities),
+                format!("https://{place}"),
+            )
         }
     };
     Ok((builder.build().map_err(unusable)?, origin))
@@ -93,8 +130,14 @@ pub(super) async fn ask_status(mut node: ApiEndpoint) -> Result<OperatorResponse
 /// Returns whether Tanist cannot answer at the moment, for example because a node restarts.
 pub(super) fn is_unavailable(answer: &Result<OperatorResponse, AskError>) -> bool {
     match answer {
-        Ok(answer) => matches!(ExitStatus::of_answer(answer), ExitStatus::Unreachable | ExitStatus::NoQuorum),
-        Err(error) => matches!(error, AskError::Unreachable { .. } | AskError::Unanswered { .. }),
+        Ok(answer) => matches!(
+            ExitStatus::of_answer(answer),
+            ExitStatus::Unreachable | ExitStatus::NoQuorum
+        ),
+        Err(error) => matches!(
+            error,
+            AskError::Unreachable { .. } | AskError::Unanswered { .. }
+        ),
     }
 }
 
@@ -110,24 +153,32 @@ impl Respondent for ApiEndpoint {
     async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         let answer = self.ask(body).await?;
         match (&answer, body.to_preview()) {
-            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => self.ask(&preview).await,
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => {
+                self.ask(&preview).await
+            }
             _ => Ok(answer),
         }
     }
 
-    /// Sends a request, and repeats it once if there is no answer or Tanist's leader has just changed.
+    /// Sends a request, and repeats it once if there is no answer or Tanist's leader has just
+    /// changed.
     async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         // With the same ID, the node carries the request out at most once.
         let id = request_id();
         match self.send(id, body).await {
             Ok(OperatorResponse::NotLeader { .. }) => self.send(id, body).await,
-            Ok(OperatorResponse::OutcomeUnknown | OperatorResponse::Refused(RequestRefusal::Unanswered))
+            Ok(
+                OperatorResponse::OutcomeUnknown
+                | OperatorResponse::Refused(RequestRefusal::Unanswered),
+            )
             | Err(AskError::Unanswered { .. }) => {
                 match self.send(id, body).await {
                     // The node has stopped, but it may have carried out the first attempt.
-                    Err(AskError::Unreachable { address, why }) => {
-                        Err(AskError::Unanswered { address, why, only_reads: body.only_reads() })
-                    }
+                    Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered {
+                        address,
+                        why,
+                        only_reads: body.only_reads(),
+                    }),
                     answer => answer,
                 }
             }
@@ -146,14 +197,26 @@ impl ApiEndpoint {
         if let Ok(answer) = tokio::time::timeout(PLANNING_NOTICE_AFTER, &mut answer).await {
             return answer;
         }
-        // The notice must not get into the output, which may be JSON. The answer counts even if it cannot be written.
-        let _ = writeln!(std::io::stderr(), "Tanist is planning. In a large cluster, this can take a minute.");
+        // The notice must not get into the output, which may be JSON. The answer counts even if it
+        // cannot be written.
+        let _ = writeln!(
+            std::io::stderr(),
+            "Tanist is planning. In a large cluster, this can take a minute."
+        );
         answer.await
     }
 
     /// Asks the node, or another one if it is down.
-    async fn send_to_any_node(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        let Self { address, tls, others } = self;
+    async fn send_to_any_node(
+        &self,
+        id: RequestId,
+        body: &RequestBody,
+    ) -> Result<OperatorResponse, AskError> {
+        let Self {
+            address,
+            tls,
+            others,
+        } = self;
         let first = send(address, tls.as_ref(), id, body).await;
         if matches!(first, Err(AskError::Unreachable { .. })) {
             for other in others {

@@ -1,5 +1,5 @@
-//! `tanist demote` and `tanist promote`. These commands and `tanist maintenance begin` end when the leaders have moved,
-//! so that a script can stop the broker next.
+//! `tanist demote` and `tanist promote`. These commands and `tanist maintenance begin` end when the
+//! leaders have moved, so that a script can stop the broker next.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -11,7 +11,9 @@ use super::client::ApiEndpoint;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait};
+use tanist_model::change::{
+    ChangeCommand, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
+};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::view::{Mode, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
@@ -22,10 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Two minutes. That is enough for thousands of partitions.
 const POLLS_MAX: u32 = 600;
 
-/// Three seconds. The metadata of a node can show the old leaders for a moment after a demotion has ended.
+/// Three seconds. The metadata of a node can show the old leaders for a moment after a demotion has
+/// ended.
 const METADATA_POLLS_MAX: u32 = 15;
 
-/// Waits until a demotion or promotion has ended or waits for something else, and writes how far it is.
+/// Waits until a demotion or promotion has ended or waits for something else, and writes how far it
+/// is.
 pub(super) async fn follow_change(
     node: &mut ApiEndpoint,
     view: &ChangeView,
@@ -33,15 +37,25 @@ pub(super) async fn follow_change(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     await_leaders(node).await?;
-    let change = view.summary.id.context("the node has not named the change: see `tanist change list`")?;
-    let answer = node.ask(&RequestBody::Change(ChangeCommand::Show { change })).await?;
+    let change = view
+        .summary
+        .id
+        .context("the node has not named the change: see `tanist change list`")?;
+    let answer = node
+        .ask(&RequestBody::Change(ChangeCommand::Show { change }))
+        .await?;
     let status = style.print(&answer, out)?;
     let is_open = matches!(&answer, OperatorResponse::Change(view) if view.summary.status != ChangeStatus::Done);
     // Scripts must notice that the leaders have not moved.
-    Ok(if status == ExitStatus::Yes && is_open { ExitStatus::Held } else { status })
+    Ok(if status == ExitStatus::Yes && is_open {
+        ExitStatus::Held
+    } else {
+        status
+    })
 }
 
-/// Waits until the leaders have left brokers whose maintenance has begun, and says whether they have.
+/// Waits until the leaders have left brokers whose maintenance has begun, and says whether they
+/// have.
 pub(super) async fn await_maintenance(
     node: &mut ApiEndpoint,
     brokers: &BTreeSet<BrokerId>,
@@ -49,13 +63,18 @@ pub(super) async fn await_maintenance(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let is_demotion = |change: &ChangeSummary| match &change.request {
-        ChangeRequest::Demote { brokers: demoted, .. } => !demoted.is_disjoint(brokers),
+        ChangeRequest::Demote {
+            brokers: demoted, ..
+        } => !demoted.is_disjoint(brokers),
         _ => false,
     };
     // The status has only changes that have not ended.
     let waits = |status: &StatusView| status.changes.iter().any(is_demotion);
     let still_lead = |status: &StatusView| {
-        let mut chosen = status.brokers.iter().filter(|broker| brokers.contains(&broker.id));
+        let mut chosen = status
+            .brokers
+            .iter()
+            .filter(|broker| brokers.contains(&broker.id));
         status.mode != Mode::Observe && chosen.any(|broker| 0 < broker.partitions_led)
     };
     let mut status = await_leaders(node).await?;
@@ -66,25 +85,37 @@ pub(super) async fn await_maintenance(
         status = await_leaders(node).await?;
     }
     if style.format == OutputFormat::Table {
-        for text in brokers.iter().filter_map(|broker| render::demotion_text(&status, *broker)) {
+        for text in brokers
+            .iter()
+            .filter_map(|broker| render::demotion_text(&status, *broker))
+        {
             writeln!(out, "{}", text.plain())?;
         }
     }
     // Scripts must notice that the leaders have not moved.
-    Ok(if waits(&status) || still_lead(&status) { ExitStatus::Held } else { ExitStatus::Yes })
+    Ok(if waits(&status) || still_lead(&status) {
+        ExitStatus::Held
+    } else {
+        ExitStatus::Yes
+    })
 }
 
 async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>> {
     let moves_leaders = |change: &ChangeSummary| {
         // The guard often holds a step back for a moment.
-        let goes_on = matches!(change.waits, None | Some(ChangeWait::Held(_) | ChangeWait::Review));
+        let goes_on = matches!(
+            change.waits,
+            None | Some(ChangeWait::Held(_) | ChangeWait::Review)
+        );
         change.request.demotes_or_promotes() && change.status == ChangeStatus::Running && goes_on
     };
     let mut last = None;
     for _ in 0..POLLS_MAX {
         // A node that does not lead learns of the change a moment after the answer.
         tokio::time::sleep(POLL_INTERVAL).await;
-        let OperatorResponse::Status(status) = node.ask(&RequestBody::Status).await? else { break };
+        let OperatorResponse::Status(status) = node.ask(&RequestBody::Status).await? else {
+            break;
+        };
         if !last.insert(status).changes.iter().any(moves_leaders) {
             break;
         }

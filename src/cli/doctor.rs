@@ -1,4 +1,5 @@
-//! `tanist doctor`: asks Kafka what this user may do, and tests the language model. It changes nothing, and needs no running node.
+//! `tanist doctor`: asks Kafka what this user may do, and tests the language model. It changes
+//! nothing, and needs no running node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -7,7 +8,9 @@ use futures::future::join_all;
 
 use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
-use crate::adapters::kafka::wire::{ClusterView, Connection, ResponseError, Rights, WireError, is_denial};
+use crate::adapters::kafka::wire::{
+    ClusterView, Connection, ResponseError, Rights, WireError, is_denial,
+};
 use crate::command_language::address::ApiAddress;
 use crate::command_language::assistant::chat_tools;
 use crate::command_language::exit::{CommandError, ExitStatus};
@@ -25,21 +28,40 @@ use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::view::StatusView;
 use tanist_text::render;
 
-/// Prints the commands that grant the rights that these settings need, if they take no rights from anybody else.
+/// Prints the commands that grant the rights that these settings need, if they take no rights from
+/// anybody else.
 pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus> {
     let (connection, _) = connect(&KafkaAccess::from_settings(settings)).await?;
     let text = match resources_safe_to_extend(&connection).await {
         Ok(safe) => {
-            let bootstrap = settings.kafka.bootstrap_servers.first().map(ToString::to_string).unwrap_or_default();
-            render::acls(&bootstrap, &principal(&settings.brokers_security), settings.policy.mode, &safe)
+            let bootstrap = settings
+                .kafka
+                .bootstrap_servers
+                .first()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            render::acls(
+                &bootstrap,
+                &principal(&settings.brokers_security),
+                settings.policy.mode,
+                &safe,
+            )
         }
         Err(error) if error.code() == Some(ResponseError::SecurityDisabled) => {
-            "# This cluster has no authorizer, so every user may do everything. Tanist needs no ACLs.\n".to_owned()
+            "# This cluster has no authorizer, so every user may do everything. Tanist needs no \
+             ACLs.\n"
+                .to_owned()
         }
         Err(error) => {
-            let message =
-                format!("cannot find out whether new ACLs would lock out other users ({error}): run the command again");
-            return Err(CommandError { status: ExitStatus::Unreachable, message }.into());
+            let message = format!(
+                "cannot find out whether new ACLs would lock out other users ({error}): run \
+                 the command again"
+            );
+            return Err(CommandError {
+                status: ExitStatus::Unreachable,
+                message,
+            }
+            .into());
         }
     };
     write!(std::io::stdout(), "{text}")?;
@@ -47,19 +69,34 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
 }
 
 /// Returns the resources to which an administrator can add ACLs without locking out anybody.
-async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<AclResource>, WireError> {
+async fn resources_safe_to_extend(
+    connection: &Connection,
+) -> Result<BTreeSet<AclResource>, WireError> {
     // If everybody may do everything, this user also has rights that Tanist does not need.
     let cluster = connection.allowed(DOCTOR_TIMEOUT).await?.body;
-    let topic = connection.allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT).await?.body;
+    let topic = connection
+        .allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT)
+        .await?
+        .body;
     // Every broker checks the right first, even if it is not the group's coordinator.
-    let group = connection.commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT).await?.body;
+    let group = connection
+        .commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT)
+        .await?
+        .body;
     let types = [
         (ResourceType::Cluster, cluster.unneeded().is_empty()),
         (ResourceType::Topic, topic.unneeded().is_empty()),
-        (ResourceType::Group, group.iter().any(|(_, commits)| matches!(commits, Err(code) if is_denial(*code)))),
+        (
+            ResourceType::Group,
+            group
+                .iter()
+                .any(|(_, commits)| matches!(commits, Err(code) if is_denial(*code))),
+        ),
     ];
-    let restricted: Vec<ResourceType> =
-        types.into_iter().filter_map(|(kind, is_restricted)| is_restricted.then_some(kind)).collect();
+    let restricted: Vec<ResourceType> = types
+        .into_iter()
+        .filter_map(|(kind, is_restricted)| is_restricted.then_some(kind))
+        .collect();
     let with_acls = match connection.resources_with_acls(DOCTOR_TIMEOUT).await {
         Ok(answer) => answer.body,
         // The user may not describe the cluster, so an ACL for the cluster comes first.
@@ -69,8 +106,8 @@ async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<Ac
     Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
-/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot be reached, or the
-/// language model is not good enough.
+/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot
+/// be reached, or the language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,
@@ -79,10 +116,17 @@ pub(super) async fn run(
     let kafka = KafkaAccess::from_settings(settings);
     let (connection, cluster) = connect(&kafka).await?;
     let status = status_of_running_node(settings, &cluster.cluster_id).await;
-    let changed = status.as_ref().map(|status| status.settings.clone()).unwrap_or_default();
+    let changed = status
+        .as_ref()
+        .map(|status| status.settings.clone())
+        .unwrap_or_default();
     let (mode, fast_failover, mode_source) = match status {
         Some(status) => (status.mode, status.fast_failover, ModeSource::RunningNode),
-        None => (settings.policy.mode, settings.policy.act.fast_failover, mode_source),
+        None => (
+            settings.policy.mode,
+            settings.policy.act.fast_failover,
+            mode_source,
+        ),
     };
     let known = CheckupSettings {
         mode,
@@ -92,41 +136,91 @@ pub(super) async fn run(
         isolate_after: settings.isolate.after_if_set(),
     };
     let unreachable = unreachable_brokers(&kafka, &cluster).await;
-    let checkup = Checkup { unreachable, ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await };
+    let checkup = Checkup {
+        unreachable,
+        ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await
+    };
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
     let style = OutputStyle::for_stdout(output);
     let status = style.print(&answer, &mut std::io::stdout())?;
-    let has_rules = !with_changed_settings(&settings.policy, &changed).llm.rules.is_empty();
-    Ok(if examine_model(&settings.llm, has_rules, style).await? { status } else { ExitStatus::No })
+    let has_rules = !with_changed_settings(&settings.policy, &changed)
+        .llm
+        .rules
+        .is_empty();
+    Ok(if examine_model(&settings.llm, has_rules, style).await? {
+        status
+    } else {
+        ExitStatus::No
+    })
 }
 
 /// Tries the advertised address of each broker that runs.
-async fn unreachable_brokers(kafka: &KafkaAccess, cluster: &ClusterView) -> BTreeMap<BrokerId, String> {
-    let tries = cluster.nodes.iter().filter(|node| !node.fenced).map(async |node| {
-        let opened = Connection::open(&node.endpoint, &kafka.connect).await;
-        opened.is_err().then(|| (BrokerId(node.id), node.endpoint.to_string()))
-    });
+async fn unreachable_brokers(
+    kafka: &KafkaAccess,
+    cluster: &ClusterView,
+) -> BTreeMap<BrokerId, String> {
+    let tries = cluster
+        .nodes
+        .iter()
+        .filter(|node| !node.fenced)
+        .map(async |node| {
+            let opened = Connection::open(&node.endpoint, &kafka.connect).await;
+            opened
+                .is_err()
+                .then(|| (BrokerId(node.id), node.endpoint.to_string()))
+        });
     join_all(tries).await.into_iter().flatten().collect()
 }
 
-/// Gives the language model its exam, if there is one. Returns whether it is good enough for what the settings ask of it.
-async fn examine_model(settings: &LlmSection, has_rules: bool, style: OutputStyle) -> anyhow::Result<bool> {
-    let (Some(model), Some(name)) = (language_model(settings)?, &settings.model) else { return Ok(true) };
-    let bar = ProgressBar { of: "questions to the language model" };
-    let result = model.take_exam(&chat_tools(), move |done, all| bar.show(done, all)).await;
+/// Gives the language model its exam, if there is one. Returns whether it is good enough for what
+/// the settings ask of it.
+async fn examine_model(
+    settings: &LlmSection,
+    has_rules: bool,
+    style: OutputStyle,
+) -> anyhow::Result<bool> {
+    let (Some(model), Some(name)) = (language_model(settings)?, &settings.model) else {
+        return Ok(true);
+    };
+    let bar = ProgressBar {
+        of: "questions to the language model",
+    };
+    let result = model
+        .take_exam(&chat_tools(), move |done, all| bar.show(done, all))
+        .await;
     let text = match style.format {
-        OutputFormat::Table => format!("\n{}", render::exam_text(name, &result, settings.timeout, style.style).plain()),
+        OutputFormat::Table => format!(
+            "\n{}",
+            render::exam_text(name, &result, settings.timeout, style.style).plain()
+        ),
         OutputFormat::Json => render::json::line("exam", serde_json::to_value(&result)?),
     };
     write!(std::io::stdout(), "{text}")?;
-    Ok(result.can_review() && (result.can_check_rules() || !has_rules) && (result.calls_tools || !settings.chat))
+    Ok(result.can_review()
+        && (result.can_check_rules() || !has_rules)
+        && (result.calls_tools || !settings.chat))
 }
 
-/// Returns the status with the settings that are in force, if a node for this cluster runs on this machine and answers.
+/// Returns the status with the settings that are in force, if a node for this cluster runs on this
+/// machine and answers.
 async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Box<StatusView>> {
-    let node = ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls: None, others: Vec::new() };
-    let answer = tokio::time::timeout(DOCTOR_TIMEOUT, ask_status(node)).await.ok()?.ok()?;
-    let OperatorResponse::Status(status) = answer else { return None };
-    // Without an entry for the socket, the settings name the default one, which can belong to a node for another cluster.
-    status.cluster.as_ref().is_some_and(|own| own.0 == cluster).then_some(status)
+    let node = ApiEndpoint {
+        address: ApiAddress::Unix(settings.api.socket.clone()),
+        tls: None,
+        others: Vec::new(),
+    };
+    let answer = tokio::time::timeout(DOCTOR_TIMEOUT, ask_status(node))
+        .await
+        .ok()?
+        .ok()?;
+    let OperatorResponse::Status(status) = answer else {
+        return None;
+    };
+    // Without an entry for the socket, the settings name the default one, which can belong to a
+    // node for another cluster.
+    status
+        .cluster
+        .as_ref()
+        .is_some_and(|own| own.0 == cluster)
+        .then_some(status)
 }

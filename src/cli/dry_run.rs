@@ -1,4 +1,5 @@
-//! The parts of `tanist whatif`, `tanist snapshot` and `tanist replay` that run in the terminal: files, and the progress bar.
+//! The parts of `tanist whatif`, `tanist snapshot` and `tanist replay` that run in the terminal:
+//! files, and the progress bar.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Write};
@@ -21,18 +22,25 @@ use tanist_model::record::{Body, Record};
 use tanist_text::render::{self, formatting::shell_word};
 
 pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
-    let content = fs::read(file).with_context(|| format!("cannot read {}: check the path", file.display()))?;
-    let cluster =
-        ClusterSnapshot::from_file_content(&content).with_context(|| format!("cannot use {}", file.display()))?;
+    let content = fs::read(file)
+        .with_context(|| format!("cannot read {}: check the path", file.display()))?;
+    let cluster = ClusterSnapshot::from_file_content(&content)
+        .with_context(|| format!("cannot use {}", file.display()))?;
     Ok(with_progress_bar(&cluster, question))
 }
 
 /// Tries the failures here. That can take many seconds, which the node does not have to spend.
-pub(super) async fn single_failures(node: &mut ApiEndpoint, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
-    match node.ask(&RequestBody::Snapshot { anonymous: false }).await? {
+pub(super) async fn single_failures(
+    node: &mut ApiEndpoint,
+    question: &WhatIf,
+) -> anyhow::Result<OperatorResponse> {
+    match node
+        .ask(&RequestBody::Snapshot { anonymous: false })
+        .await?
+    {
         OperatorResponse::Snapshot(content) => {
-            let cluster =
-                ClusterSnapshot::from_file_content(content.as_bytes()).context("cannot use the node's snapshot")?;
+            let cluster = ClusterSnapshot::from_file_content(content.as_bytes())
+                .context("cannot use the node's snapshot")?;
             Ok(with_progress_bar(&cluster, question))
         }
         other => Ok(other),
@@ -55,16 +63,26 @@ pub(super) async fn save(
         OperatorResponse::Snapshot(content) => content,
         other => return style.print(&other, out),
     };
-    fs::write(file, &content)
-        .with_context(|| format!("cannot write {}: choose another file with --out", file.display()))?;
-    let (name, bytes) = (file.to_string_lossy(), u64::try_from(content.len()).unwrap_or(u64::MAX));
+    fs::write(file, &content).with_context(|| {
+        format!(
+            "cannot write {}: choose another file with --out",
+            file.display()
+        )
+    })?;
+    let (name, bytes) = (
+        file.to_string_lossy(),
+        u64::try_from(content.len()).unwrap_or(u64::MAX),
+    );
     let text = match style.format {
         OutputFormat::Table => format!(
             "wrote {name} ({}). To try failures on it: tanist whatif --all --snapshot {}\n",
             render::bytes(bytes),
             shell_word(&name)
         ),
-        OutputFormat::Json => render::json::line("snapshot_file", serde_json::json!({ "file": name, "bytes": bytes })),
+        OutputFormat::Json => render::json::line(
+            "snapshot_file",
+            serde_json::json!({ "file": name, "bytes": bytes }),
+        ),
     };
     out.write_all(text.as_bytes())?;
     Ok(ExitStatus::Yes)
@@ -73,18 +91,35 @@ pub(super) async fn save(
 /// Verifies the hash chain first. A replay of changed evidence would prove nothing.
 pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<OperatorResponse> {
     let unreadable = || format!("cannot read {}: check the path", file.display());
-    let lines = || File::open(file).map(|opened| read_lines(BufReader::new(opened))).with_context(unreadable);
+    let lines = || {
+        File::open(file)
+            .map(|opened| read_lines(BufReader::new(opened)))
+            .with_context(unreadable)
+    };
     let check = verify_export(lines()?, None).with_context(unreadable)?;
     if !check.is_good() {
-        bail!("cannot use {} ({check}): run `tanist audit export` again, without --from", file.display());
+        bail!(
+            "cannot use {} ({check}): run `tanist audit export` again, without --from",
+            file.display()
+        );
     }
     let mut entries = Vec::new();
     for line in lines()?.skip(1) {
         let link = from_line(&line.with_context(unreadable)?)?;
-        let record: Record = from_canonical_bytes(&link.bytes)
-            .with_context(|| format!("cannot read record {}: use the version of Tanist that wrote it", link.index))?;
-        if record.incident == Some(question.incident) || matches!(record.body, Body::PolicyChanged { .. }) {
-            entries.push(AuditEntry { index: link.index, hash: Some(link.hash), record });
+        let record: Record = from_canonical_bytes(&link.bytes).with_context(|| {
+            format!(
+                "cannot read record {}: use the version of Tanist that wrote it",
+                link.index
+            )
+        })?;
+        if record.incident == Some(question.incident)
+            || matches!(record.body, Body::PolicyChanged { .. })
+        {
+            entries.push(AuditEntry {
+                index: link.index,
+                hash: Some(link.hash),
+                record,
+            });
         }
     }
     Ok(replay::answer(question, &entries))

@@ -28,7 +28,11 @@ pub(super) fn run(
             write!(io::stdout(), "{}", imported.settings)?;
             write!(io::stderr(), "{}", summary(&imported))?;
         }
-        OutputFormat::Json => write!(io::stdout(), "{}", render::json::line("config_import", to_json(&imported)))?,
+        OutputFormat::Json => write!(
+            io::stdout(),
+            "{}",
+            render::json::line("config_import", to_json(&imported))
+        )?,
     }
     Ok(ExitStatus::Yes)
 }
@@ -54,7 +58,8 @@ pub(super) struct Properties {
 impl Properties {
     pub(super) fn read(file: &Path) -> Result<Self, CommandError> {
         let source = file.display().to_string();
-        let content = read(file).map_err(|error| usage(format!("cannot read {source} ({error}): check the path")))?;
+        let content = read(file)
+            .map_err(|error| usage(format!("cannot read {source} ({error}): check the path")))?;
         Ok(Self { source, content })
     }
 }
@@ -66,10 +71,14 @@ pub(super) fn import_properties(
     existing: ExistingFiles,
     refusal: &str,
 ) -> anyhow::Result<Imported> {
-    let folder = std::path::absolute(secrets).with_context(|| format!("cannot use {}", secrets.display()))?;
-    let sources = Sources { file: &read, variable: &|name| std::env::var_os(name)?.into_string().ok() };
-    let imported =
-        import(&properties.content, &folder, &sources).map_err(|error| usage(format!("{refusal}:\n  {error}")))?;
+    let folder = std::path::absolute(secrets)
+        .with_context(|| format!("cannot use {}", secrets.display()))?;
+    let sources = Sources {
+        file: &read,
+        variable: &|name| std::env::var_os(name)?.into_string().ok(),
+    };
+    let imported = import(&properties.content, &folder, &sources)
+        .map_err(|error| usage(format!("{refusal}:\n  {error}")))?;
     if !imported.files.is_empty() {
         write_files(&folder, &imported.files, existing)?;
     }
@@ -77,12 +86,16 @@ pub(super) fn import_properties(
 }
 
 fn usage(message: String) -> CommandError {
-    CommandError { status: ExitStatus::Usage, message }
+    CommandError {
+        status: ExitStatus::Usage,
+        message,
+    }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
     let mut content = Vec::new();
-    let result = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content));
+    let result =
+        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content));
     match result {
         Err(error) => Err(error.to_string()),
         Ok(_) if content.len() as u64 > FILE_BYTES_MAX => Err("larger than 4 MiB".to_owned()),
@@ -91,18 +104,26 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> anyhow::Result<()> {
-    let found = files.iter().find(|file| file.path.symlink_metadata().is_ok());
+    let found = files
+        .iter()
+        .find(|file| file.path.symlink_metadata().is_ok());
     if let Some(found) = found.filter(|_| existing == ExistingFiles::Keep) {
         return Err(usage(format!(
-            "{} exists; nothing was written: add --force to replace it, or choose another folder with --secrets",
+            "{} exists; nothing was written: add --force to replace it, or choose another folder \
+             with --secrets",
             found.path.display()
         ))
         .into());
     }
-    std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("cannot create {}", folder.display()))?;
     for file in files {
-        write_secret(file, existing)
-            .with_context(|| format!("cannot write {}: choose another folder with --secrets", file.path.display()))?;
+        write_secret(file, existing).with_context(|| {
+            format!(
+                "cannot write {}: choose another folder with --secrets",
+                file.path.display()
+            )
+        })?;
     }
     Ok(())
 }
@@ -116,23 +137,40 @@ fn write_secret(file: &NewFile, existing: ExistingFiles) -> io::Result<()> {
             Ok(()) | Err(_) => {}
         }
     }
-    let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file.path)?;
+    let mut new = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&file.path)?;
     new.write_all(file.content.as_bytes())
 }
 
 /// Says what was written and ignored, and what to do next.
 fn summary(imported: &Imported) -> String {
-    let files: Vec<String> =
-        imported.files.iter().map(|file| format!("{}: {}", file.path.display(), file.description)).collect();
+    let files: Vec<String> = imported
+        .files
+        .iter()
+        .map(|file| format!("{}: {}", file.path.display(), file.description))
+        .collect();
     let mut to_do = vec!["Copy the printed lines into the settings file of each node.".to_owned()];
     to_do.extend_from_slice(&imported.to_do);
-    let parts = [("Written", &files), ("Read and not needed", &imported.ignored), ("To do", &to_do)];
+    let parts = [
+        ("Written", &files),
+        ("Read and not needed", &imported.ignored),
+        ("To do", &to_do),
+    ];
     let filled = parts.into_iter().filter(|(_, lines)| !lines.is_empty());
-    filled.map(|(title, lines)| format!("\n{title}:\n  {}\n", lines.join("\n  "))).collect()
+    filled
+        .map(|(title, lines)| format!("\n{title}:\n  {}\n", lines.join("\n  ")))
+        .collect()
 }
 
 fn to_json(imported: &Imported) -> serde_json::Value {
-    let files: Vec<String> = imported.files.iter().map(|file| file.path.display().to_string()).collect();
+    let files: Vec<String> = imported
+        .files
+        .iter()
+        .map(|file| file.path.display().to_string())
+        .collect();
     serde_json::json!({
         "settings": imported.settings,
         "files": files,
@@ -152,14 +190,26 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("kafka.password");
         let write = |content: &str, existing| {
-            let file = NewFile { path: path.clone(), content: content.to_owned(), description: String::new() };
+            let file = NewFile {
+                path: path.clone(),
+                content: content.to_owned(),
+                description: String::new(),
+            };
             write_files(folder.path(), &[file], existing)
         };
         write("first", ExistingFiles::Keep).unwrap();
-        assert!(write("second", ExistingFiles::Keep).unwrap_err().to_string().contains("--force"));
+        assert!(
+            write("second", ExistingFiles::Keep)
+                .unwrap_err()
+                .to_string()
+                .contains("--force")
+        );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "first");
         write("third", ExistingFiles::Replace).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "third");
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 }

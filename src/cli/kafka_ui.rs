@@ -1,4 +1,5 @@
-//! The environment variables of kafka-ui, so that `tanist watch` can take its place in a compose file.
+//! The environment variables of kafka-ui, so that `tanist watch` can take its place in a compose
+//! file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,8 @@ const PORT: &str = "SERVER_PORT";
 /// A compose file that was written for kafka-ui publishes this port, unless it sets another one.
 const DEFAULT_PORT: u16 = 8080;
 
-/// The properties of a Kafka client that have a variable of their own, after [`CLUSTER`]. All others follow `PROPERTIES_`.
+/// The properties of a Kafka client that have a variable of their own, after [`CLUSTER`]. All
+/// others follow `PROPERTIES_`.
 const OWN_VARIABLES: [(&str, &str); 5] = [
     ("bootstrap.servers", "BOOTSTRAPSERVERS"),
     ("ssl.truststore.location", "SSL_TRUSTSTORELOCATION"),
@@ -27,19 +29,43 @@ const OWN_VARIABLES: [(&str, &str); 5] = [
 /// How the other variables of kafka-ui begin, and what applies instead. The first match counts.
 const UNUSED: [(&[&str], &str); 9] = [
     (
-        &["AUTH_", "SPRING_SECURITY_", "SPRING_LDAP_", "OAUTH2_", "RBAC_"],
+        &[
+            "AUTH_",
+            "SPRING_SECURITY_",
+            "SPRING_LDAP_",
+            "OAUTH2_",
+            "RBAC_",
+        ],
         "the page opens only with the address that Tanist prints, which has a token",
     ),
-    (&["SERVER_SERVLET_CONTEXT_PATH", "SPRING_WEBFLUX_BASE"], "the page is at /"),
-    (&["SERVER_SSL_"], "the page uses HTTP; `tanist run` can use HTTPS"),
-    (&["KAFKA_CLUSTERS_0_READONLY"], "`tanist watch` never changes the cluster"),
+    (
+        &["SERVER_SERVLET_CONTEXT_PATH", "SPRING_WEBFLUX_BASE"],
+        "the page is at /",
+    ),
+    (
+        &["SERVER_SSL_"],
+        "the page uses HTTP; `tanist run` can use HTTPS",
+    ),
+    (
+        &["KAFKA_CLUSTERS_0_READONLY"],
+        "`tanist watch` never changes the cluster",
+    ),
     (
         &["KAFKA_CLUSTERS_0_PROPERTIES_", "KAFKA_CLUSTERS_0_SSL_"],
         "Tanist takes only the address, the login, and the files for TLS if the protocol uses TLS",
     ),
-    (&[CLUSTER], "Tanist talks only to the brokers, and reads no records"),
-    (&["KAFKA_CLUSTERS_"], "Tanist shows one cluster; start it once for each"),
-    (&["SPRING_CONFIG_", "DYNAMIC_CONFIG_"], "Tanist takes the cluster only from the variables KAFKA_CLUSTERS_0_*"),
+    (
+        &[CLUSTER],
+        "Tanist talks only to the brokers, and reads no records",
+    ),
+    (
+        &["KAFKA_CLUSTERS_"],
+        "Tanist shows one cluster; start it once for each",
+    ),
+    (
+        &["SPRING_CONFIG_", "DYNAMIC_CONFIG_"],
+        "Tanist takes the cluster only from the variables KAFKA_CLUSTERS_0_*",
+    ),
     (
         &[
             "SERVER_",
@@ -63,11 +89,17 @@ impl KafkaUi {
     /// Returns `None` if the variables name no cluster.
     pub(super) fn new(variables: BTreeMap<String, String>) -> Option<Self> {
         let kafka_ui = Self(variables);
-        kafka_ui.0.contains_key(&kafka_ui.variable_of("bootstrap.servers")).then_some(kafka_ui)
+        kafka_ui
+            .0
+            .contains_key(&kafka_ui.variable_of("bootstrap.servers"))
+            .then_some(kafka_ui)
     }
 
     pub(super) fn servers(&self) -> String {
-        self.0.get(&self.variable_of("bootstrap.servers")).cloned().unwrap_or_default()
+        self.0
+            .get(&self.variable_of("bootstrap.servers"))
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub(super) fn name(&self) -> Option<String> {
@@ -84,21 +116,37 @@ impl KafkaUi {
 
     /// Returns the content of a `client.properties` with the same meaning.
     pub(super) fn properties(&self) -> Vec<u8> {
-        let line =
-            |(name, value): (&String, &String)| Some(format!("{}={}\n", property_of(name)?, property_value(value)));
+        let line = |(name, value): (&String, &String)| {
+            Some(format!(
+                "{}={}\n",
+                property_of(name)?,
+                property_value(value)
+            ))
+        };
         self.0.iter().filter_map(line).collect::<String>().into()
     }
 
     /// Returns the variable that sets a property, or that would set it.
     pub(super) fn variable_of(&self, property: &str) -> String {
-        let written = self.0.keys().find(|name| property_of(name).as_deref() == Some(property));
-        let own =
-            OWN_VARIABLES.iter().find(|(known, _)| *known == property).map(|(_, name)| format!("{CLUSTER}{name}"));
-        let general = || format!("{CLUSTER}PROPERTIES_{}", property.to_uppercase().replace('.', "_"));
+        let written = self
+            .0
+            .keys()
+            .find(|name| property_of(name).as_deref() == Some(property));
+        let own = OWN_VARIABLES
+            .iter()
+            .find(|(known, _)| *known == property)
+            .map(|(_, name)| format!("{CLUSTER}{name}"));
+        let general = || {
+            format!(
+                "{CLUSTER}PROPERTIES_{}",
+                property.to_uppercase().replace('.', "_")
+            )
+        };
         written.cloned().or(own).unwrap_or_else(general)
     }
 
-    /// Says which variables have no effect, and what applies instead. It shows no values, because some are passwords.
+    /// Says which variables have no effect, and what applies instead. It shows no values, because
+    /// some are passwords.
     pub(super) fn unused(&self, ignored_properties: &[String]) -> Vec<String> {
         let is_used = |name: &str| match name {
             NAME => true,
@@ -107,9 +155,14 @@ impl KafkaUi {
         };
         let mut unused: BTreeSet<&String> = self.0.keys().filter(|name| !is_used(name)).collect();
         let line = |(beginnings, instead): &(&[&str], &str)| {
-            let these = unused.extract_if(.., |name| beginnings.iter().any(|beginning| name.starts_with(beginning)));
+            let these = unused.extract_if(.., |name| {
+                beginnings
+                    .iter()
+                    .any(|beginning| name.starts_with(beginning))
+            });
             let names: Vec<String> = these.map(|name| escape(name)).collect();
-            (!names.is_empty()).then(|| format!("Tanist does not use {}: {instead}", join_and(names)))
+            (!names.is_empty())
+                .then(|| format!("Tanist does not use {}: {instead}", join_and(names)))
         };
         UNUSED.iter().filter_map(line).collect()
     }
@@ -122,13 +175,21 @@ fn property_of(variable: &str) -> Option<String> {
         .iter()
         .find(|(_, known)| known.replace('_', "") == name.replace('_', ""))
         .map(|(property, _)| (*property).to_owned());
-    own.or_else(|| Some(name.strip_prefix("PROPERTIES_")?.to_lowercase().replace('_', ".")))
+    own.or_else(|| {
+        Some(
+            name.strip_prefix("PROPERTIES_")?
+                .to_lowercase()
+                .replace('_', "."),
+        )
+    })
 }
 
 /// Escapes a value for a Java properties file.
 fn property_value(value: &str) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(letter) if letter.is_ascii_graphic() && letter != b'\\' => char::from(letter).to_string(),
+        Ok(letter) if letter.is_ascii_graphic() && letter != b'\\' => {
+            char::from(letter).to_string()
+        }
         _ => format!("\\u{unit:04x}"),
     };
     value.encode_utf16().map(escape).collect()

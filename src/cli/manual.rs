@@ -1,4 +1,5 @@
-//! Man pages and completions, which packages contain. They come from the definition of the command line.
+//! Man pages and completions, which packages contain. They come from the definition of the command
+//! line.
 
 use std::io::Write;
 use std::path::Path;

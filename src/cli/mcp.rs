@@ -1,4 +1,5 @@
-//! `tanist mcp`: serves an AI assistant on standard input and output, and asks a node like every other command.
+//! `tanist mcp`: serves an AI assistant on standard input and output, and asks a node like every
+//! other command.
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -19,18 +20,26 @@ pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
         // Standard output belongs to the protocol.
         writeln!(
             io::stderr(),
-            "AI assistants start this command themselves. To add it to Claude Code, press Ctrl+C and run: claude mcp add \
-             tanist -- tanist mcp"
+            "AI assistants start this command themselves. To add it to Claude Code, press Ctrl+C \
+             and run: claude mcp add tanist -- tanist mcp"
         )?;
     }
     let input = File::from_std(io::stdin().as_fd().try_clone_to_owned()?.into());
     let output = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
-    AssistantServer(node).serve((input, output)).await?.waiting().await?;
+    AssistantServer(node)
+        .serve((input, output))
+        .await?
+        .waiting()
+        .await?;
     Ok(ExitStatus::Yes)
 }
 
 impl AssistedNode for ApiEndpoint {
-    async fn answer(&self, request: RequestBody, _: Option<Visitor>) -> Result<OperatorResponse, String> {
+    async fn answer(
+        &self,
+        request: RequestBody,
+        _: Option<Visitor>,
+    ) -> Result<OperatorResponse, String> {
         let answer = self.clone().ask_or_preview(&request).await;
         answer.map_err(|error| format!("{:#}", anyhow::Error::new(error)))
     }

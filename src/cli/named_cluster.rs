@@ -1,5 +1,5 @@
-//! A cluster that somebody has named without a settings file: with arguments, as for Kafka's own tools, or with the variables
-//! of kafka-ui.
+//! A cluster that somebody has named without a settings file: with arguments, as for Kafka's own
+//! tools, or with the variables of kafka-ui.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -28,12 +28,24 @@ const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
     ("kafka.brokers_security.tls.ca", "ssl.truststore.location"),
     ("kafka.brokers_security.tls.cert", "ssl.keystore.location"),
     ("kafka.brokers_security.tls.key", "ssl.keystore.password"),
-    ("kafka.brokers_security.tls.verify_hostname = false", "ssl.endpoint.identification.algorithm to an empty value"),
+    (
+        "kafka.brokers_security.tls.verify_hostname = false",
+        "ssl.endpoint.identification.algorithm to an empty value",
+    ),
     ("kafka.brokers_security.sasl.mechanism", "sasl.mechanism"),
     ("kafka.brokers_security.sasl.user", "sasl.jaas.config"),
-    ("kafka.brokers_security.sasl.password_file", "sasl.jaas.config"),
-    ("kafka.brokers_security.oauth.token_url", "sasl.oauthbearer.token.endpoint.url"),
-    ("kafka.brokers_security.oauth.scope", "sasl.oauthbearer.scope"),
+    (
+        "kafka.brokers_security.sasl.password_file",
+        "sasl.jaas.config",
+    ),
+    (
+        "kafka.brokers_security.oauth.token_url",
+        "sasl.oauthbearer.token.endpoint.url",
+    ),
+    (
+        "kafka.brokers_security.oauth.scope",
+        "sasl.oauthbearer.scope",
+    ),
 ];
 
 /// The same for the copies of secrets in the temporary folder.
@@ -51,44 +63,102 @@ pub(super) struct NamedCluster {
 }
 
 impl NamedCluster {
-    pub(super) fn from_arguments(servers: String, properties: Option<&Path>) -> Result<Self, CommandError> {
-        Ok(Self { servers, properties: properties.map(Properties::read).transpose()?, kafka_ui: None })
+    pub(super) fn from_arguments(
+        servers: String,
+        properties: Option<&Path>,
+    ) -> Result<Self, CommandError> {
+        Ok(Self {
+            servers,
+            properties: properties.map(Properties::read).transpose()?,
+            kafka_ui: None,
+        })
     }
 
     pub(super) fn from_kafka_ui(kafka_ui: KafkaUi) -> Self {
-        let properties = Properties { source: "the variables of kafka-ui".to_owned(), content: kafka_ui.properties() };
-        Self { servers: kafka_ui.servers(), properties: Some(properties), kafka_ui: Some(kafka_ui) }
+        let properties = Properties {
+            source: "the variables of kafka-ui".to_owned(),
+            content: kafka_ui.properties(),
+        };
+        Self {
+            servers: kafka_ui.servers(),
+            properties: Some(properties),
+            kafka_ui: Some(kafka_ui),
+        }
     }
 
-    /// Returns the settings for this cluster, and warns of variables without effect. Keep the folder as long as the settings
-    /// are used.
+    /// Returns the settings for this cluster, and warns of variables without effect. Keep the
+    /// folder as long as the settings are used.
     pub(super) fn settings(&self) -> anyhow::Result<(Settings, TemporaryFolder)> {
         if let Err(problem) = HostPort::list_from_file(self.servers.as_str().into()) {
             let message = format!("kafka.bootstrap.servers: {problem}: write it as HOST:PORT");
-            return Err(self.reworded(&CommandError { status: ExitStatus::Usage, message }.into()).into());
+            return Err(self
+                .reworded(
+                    &CommandError {
+                        status: ExitStatus::Usage,
+                        message,
+                    }
+                    .into(),
+                )
+                .into());
         }
-        let folder = TemporaryFolder(std::env::temp_dir().join(format!("{FOLDER}{}", Uuid::new_v4().simple())));
-        DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
-            format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
-        })?;
+        let folder = TemporaryFolder(
+            std::env::temp_dir().join(format!("{FOLDER}{}", Uuid::new_v4().simple())),
+        );
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&folder.0)
+            .with_context(|| {
+                format!(
+                    "cannot create {}: set TMPDIR to a folder in which this user may write",
+                    folder.0.display()
+                )
+            })?;
         let import = |properties: &Properties| {
-            import_properties(properties, &folder.0, ExistingFiles::Keep, &format!("cannot use {}", properties.source))
+            import_properties(
+                properties,
+                &folder.0,
+                ExistingFiles::Keep,
+                &format!("cannot use {}", properties.source),
+            )
         };
-        let imported = self.properties.as_ref().map(import).transpose().map_err(|error| self.reworded(&error))?;
-        let (login, ignored) = imported.map(|imported| (imported.settings, imported.ignored)).unwrap_or_default();
-        for line in self.kafka_ui.iter().flat_map(|kafka_ui| kafka_ui.unused(&ignored)) {
+        let imported = self
+            .properties
+            .as_ref()
+            .map(import)
+            .transpose()
+            .map_err(|error| self.reworded(&error))?;
+        let (login, ignored) = imported
+            .map(|imported| (imported.settings, imported.ignored))
+            .unwrap_or_default();
+        for line in self
+            .kafka_ui
+            .iter()
+            .flat_map(|kafka_ui| kafka_ui.unused(&ignored))
+        {
             tracing::warn!("{line}");
         }
-        let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));
+        let login = login
+            .lines()
+            .filter(|line| !line.contains("kafka.bootstrap."));
         let text: String = login.map(|line| format!("{line}\n")).collect();
-        let text = format!("kafka.bootstrap.servers = {}\n{text}", serde_json::Value::from(self.servers.as_str()));
+        let text = format!(
+            "kafka.bootstrap.servers = {}\n{text}",
+            serde_json::Value::from(self.servers.as_str())
+        );
         let settings = config::parse_kafka("the command line", &text, std::env::vars_os());
-        Ok((settings.map_err(|error| self.reworded(&error.into()))?, folder))
+        Ok((
+            settings.map_err(|error| self.reworded(&error.into()))?,
+            folder,
+        ))
     }
 
-    /// Returns the error with the names that this person has written, instead of the settings of a file that does not exist.
+    /// Returns the error with the names that this person has written, instead of the settings of a
+    /// file that does not exist.
     pub(super) fn reworded(&self, error: &anyhow::Error) -> CommandError {
-        CommandError { status: ExitStatus::of_error(error), message: self.reworded_text(&format!("{error:#}")) }
+        CommandError {
+            status: ExitStatus::of_error(error),
+            message: self.reworded_text(&format!("{error:#}")),
+        }
     }
 
     /// Lets a running node do the same, for example after a password has changed.
@@ -101,36 +171,54 @@ impl NamedCluster {
         let mut message = message.to_owned();
         for (setting, property) in PROPERTY_OF_SETTING {
             let is_argument = property == "bootstrap.servers" && self.kafka_ui.is_none();
-            message = message.replace(setting, if is_argument { "--bootstrap-server" } else { property });
+            message = message.replace(
+                setting,
+                if is_argument {
+                    "--bootstrap-server"
+                } else {
+                    property
+                },
+            );
         }
         let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
         let (mut reworded, mut before) = (String::new(), "");
         for piece in message.split_inclusive(is_end) {
             let word = piece.trim_end_matches(is_end).trim_end_matches('.');
             // The brokers have settings with the same names.
-            let own = if before == "brokers'" { None } else { self.own_name_of(word) };
+            let own = if before == "brokers'" {
+                None
+            } else {
+                self.own_name_of(word)
+            };
             reworded += &own.map_or_else(|| piece.to_owned(), |own| piece.replacen(word, &own, 1));
             before = word;
         }
         reworded
     }
 
-    /// Returns what this person calls a property or a temporary file. `None` if the word is neither.
+    /// Returns what this person calls a property or a temporary file. `None` if the word is
+    /// neither.
     fn own_name_of(&self, word: &str) -> Option<String> {
         let is_temporary = Path::new(word)
             .parent()?
             .file_name()
             .is_some_and(|folder| folder.as_encoded_bytes().starts_with(FOLDER.as_bytes()))
             && Path::new(word).starts_with(std::env::temp_dir());
-        let of_file = PROPERTY_OF_FILE.iter().find(|(file, _)| is_temporary && word.ends_with(file));
-        let is_property =
-            ["bootstrap.servers", "security.protocol", "ssl.", "sasl."].iter().any(|start| word.starts_with(start));
+        let of_file = PROPERTY_OF_FILE
+            .iter()
+            .find(|(file, _)| is_temporary && word.ends_with(file));
+        let is_property = ["bootstrap.servers", "security.protocol", "ssl.", "sasl."]
+            .iter()
+            .any(|start| word.starts_with(start));
         let property = match of_file {
             Some((_, property)) => property,
             None if is_property && !self.servers.contains(word) => word,
             None => return None,
         };
-        Some(self.kafka_ui.as_ref().map_or_else(|| property.to_owned(), |kafka_ui| kafka_ui.variable_of(property)))
+        Some(self.kafka_ui.as_ref().map_or_else(
+            || property.to_owned(),
+            |kafka_ui| kafka_ui.variable_of(property),
+        ))
     }
 }
 
@@ -142,33 +230,47 @@ mod tests {
 
     /// `@` stands for the beginning of the variables of the first cluster.
     fn kafka_ui(variables: &[(&str, &str)]) -> KafkaUi {
-        let all = [("@BOOTSTRAP_SERVERS", "PLAINTEXT://ssl.example.com:9092,kafka-2:9092,")].iter().chain(variables);
-        KafkaUi::new(all.map(|(name, value)| (name.replace('@', "KAFKA_CLUSTERS_0_"), (*value).to_owned())).collect())
-            .unwrap()
+        let all = [(
+            "@BOOTSTRAP_SERVERS",
+            "PLAINTEXT://ssl.example.com:9092,kafka-2:9092,",
+        )]
+        .iter()
+        .chain(variables);
+        KafkaUi::new(
+            all.map(|(name, value)| (name.replace('@', "KAFKA_CLUSTERS_0_"), (*value).to_owned()))
+                .collect(),
+        )
+        .unwrap()
     }
 
     #[test]
     fn variables_of_kafka_ui_become_settings() {
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n username=\"ui\" password=\"p\u{e4} s\";";
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n username=\"ui\" \
+                      password=\"p\u{e4} s\";";
         let variables = kafka_ui(&[
             ("@NAME", "shop"),
             ("@PROPERTIES_SECURITY_PROTOCOL", "SASL_PLAINTEXT"),
             ("@PROPERTIES_SASL_MECHANISM", "SCRAM-SHA-512"),
             ("@PROPERTIES_SASL_JAAS_CONFIG", module),
         ]);
-        assert_eq!((variables.name().as_deref(), variables.port()), (Some("shop"), 8080));
+        assert_eq!(
+            (variables.name().as_deref(), variables.port()),
+            (Some("shop"), 8080)
+        );
         let (settings, _folder) = NamedCluster::from_kafka_ui(variables).settings().unwrap();
         assert_eq!(settings.kafka.bootstrap_servers.len(), 2);
         assert_eq!(settings.brokers_security.sasl_user.as_deref(), Some("ui"));
-        let password = std::fs::read_to_string(settings.brokers_security.sasl_password_file.unwrap()).unwrap();
+        let password =
+            std::fs::read_to_string(settings.brokers_security.sasl_password_file.unwrap()).unwrap();
         assert_eq!(password.trim_end(), "p\u{e4} s");
         assert!(KafkaUi::new([].into()).is_none());
     }
 
     #[test]
     fn unused_variables_are_named_without_their_values() {
-        let names = "@NAME @SCHEMAREGISTRY @PROPERTIES_ACKS KAFKA_CLUSTERS_1_NAME SERVER_SERVLET_CONTEXT_PATH AUTH_TYPE \
-                     SPRING_SECURITY_USER_PASSWORD DYNAMIC_CONFIG_ENABLED JAVA_OPTS HOME";
+        let names = "@NAME @SCHEMAREGISTRY @PROPERTIES_ACKS KAFKA_CLUSTERS_1_NAME \
+                     SERVER_SERVLET_CONTEXT_PATH AUTH_TYPE SPRING_SECURITY_USER_PASSWORD \
+                     DYNAMIC_CONFIG_ENABLED JAVA_OPTS HOME";
         let variables: Vec<_> = names.split(' ').map(|name| (name, "secret")).collect();
         expect![[r#"
             Tanist does not use AUTH_TYPE and SPRING_SECURITY_USER_PASSWORD: the page opens only with the address that Tanist prints, which has a token
@@ -183,11 +285,16 @@ mod tests {
     #[test]
     fn hosts_and_settings_of_brokers_keep_their_names() {
         let file = std::env::temp_dir().join("tanist-1/kafka.password");
-        let error =
-            anyhow::anyhow!("ssl.example.com:9092 refuses {}: see the brokers' ssl.client.auth.", file.display());
+        let error = anyhow::anyhow!(
+            "ssl.example.com:9092 refuses {}: see the brokers' ssl.client.auth.",
+            file.display()
+        );
         assert_eq!(
-            NamedCluster::from_kafka_ui(kafka_ui(&[])).reworded(&error).message,
-            "ssl.example.com:9092 refuses KAFKA_CLUSTERS_0_PROPERTIES_SASL_JAAS_CONFIG: see the brokers' ssl.client.auth."
+            NamedCluster::from_kafka_ui(kafka_ui(&[]))
+                .reworded(&error)
+                .message,
+            "ssl.example.com:9092 refuses KAFKA_CLUSTERS_0_PROPERTIES_SASL_JAAS_CONFIG: see the \
+             brokers' ssl.client.auth."
         );
     }
 
@@ -196,7 +303,10 @@ mod tests {
         let refusal = |named: NamedCluster| named.settings().err().unwrap().to_string() + "\n";
         let of_variables = |variables| refusal(NamedCluster::from_kafka_ui(kafka_ui(variables)));
         let refusals = [
-            of_variables(&[("@PROPERTIES_SECURITY_PROTOCOL", "SSL"), ("@SSL_TRUSTSTORELOCATION", "/no/ssl.jks")]),
+            of_variables(&[
+                ("@PROPERTIES_SECURITY_PROTOCOL", "SSL"),
+                ("@SSL_TRUSTSTORELOCATION", "/no/ssl.jks"),
+            ]),
             of_variables(&[
                 ("@PROPERTIES_SECURITY_PROTOCOL", "SSL"),
                 ("@PROPERTIES_SSL_KEYSTORE_LOCATION", "/no/ssl.jks"),

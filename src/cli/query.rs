@@ -43,19 +43,25 @@ pub(super) async fn run_query(
     let answer = match query {
         Query::Single(body) => {
             let answer = node.ask_or_preview(&body).await?;
-            if matches!(&body, RequestBody::Change(ChangeCommand::Propose { .. })) && is_preview(&answer) {
+            if matches!(&body, RequestBody::Change(ChangeCommand::Propose { .. }))
+                && is_preview(&answer)
+            {
                 out.write_all(style.render(&answer)?.as_bytes())?;
                 // Scripts must notice that Tanist has not accepted the request.
                 return Ok(ExitStatus::No);
             }
             match (&body, &answer) {
-                (RequestBody::BeginMaintenance { brokers, .. }, OperatorResponse::Maintenance(_)) => {
+                (
+                    RequestBody::BeginMaintenance { brokers, .. },
+                    OperatorResponse::Maintenance(_),
+                ) => {
                     style.print(&answer, out)?;
                     return await_maintenance(&mut node, brokers, style, out).await;
                 }
-                (RequestBody::Change(ChangeCommand::Propose { .. }), OperatorResponse::Change(view))
-                    if view.plan.request.demotes_or_promotes() =>
-                {
+                (
+                    RequestBody::Change(ChangeCommand::Propose { .. }),
+                    OperatorResponse::Change(view),
+                ) if view.plan.request.demotes_or_promotes() => {
                     return follow_change(&mut node, view, style, out).await;
                 }
                 _ => answer,
@@ -71,20 +77,36 @@ pub(super) async fn run_query(
         Query::List(listing) => list(&mut node, &listing, style).await?,
         Query::Ask(sentence) => return ask(&mut node, sentence, style, out).await,
         Query::Chat => {
-            let prompt = if terminal::is_stdin() { Prompt::Shown } else { Prompt::Hidden };
+            let prompt = if terminal::is_stdin() {
+                Prompt::Shown
+            } else {
+                Prompt::Hidden
+            };
             return chat(&mut node, std::io::stdin().lines(), prompt, style, out).await;
         }
         Query::Mcp => return mcp::serve(node).await,
         Query::Watch(listing) => return watch(&mut node, &listing, style, out).await,
-        Query::RestartCheck { check, wait } => restart_check(&mut node, check, wait, style, out).await?,
+        Query::RestartCheck { check, wait } => {
+            restart_check(&mut node, check, wait, style, out).await?
+        }
         Query::Restart(call) => return call.run(&mut node, style, out).await,
         Query::Reassignment(command) => match node.ask(&RequestBody::Change(command)).await? {
             OperatorResponse::Change(view) if view.plan.partition_count() == 0 => {
-                let message = "this change moves no partitions, so kafka-reassign-partitions cannot make it".to_owned();
-                return Err(CommandError { status: ExitStatus::No, message }.into());
+                let message =
+                    "this change moves no partitions, so kafka-reassign-partitions cannot \
+                     make it"
+                        .to_owned();
+                return Err(CommandError {
+                    status: ExitStatus::No,
+                    message,
+                }
+                .into());
             }
             OperatorResponse::Change(view) => {
-                let names = Topology { topics: view.topics, ..Topology::default() };
+                let names = Topology {
+                    topics: view.topics,
+                    ..Topology::default()
+                };
                 writeln!(out, "{}", write_reassignment(&view.plan, &names))?;
                 return Ok(ExitStatus::Yes);
             }
@@ -92,7 +114,10 @@ pub(super) async fn run_query(
         },
         Query::NewToken(person) => {
             let token = create_token().context("the system has no random numbers")?;
-            match node.ask(&token_request(person.clone(), Some(&token))).await? {
+            match node
+                .ask(&token_request(person.clone(), Some(&token)))
+                .await?
+            {
                 OperatorResponse::Change(view) if view.summary.status == ChangeStatus::Done => {
                     out.write_all(style.new_token(&person, &token).as_bytes())?;
                     return Ok(ExitStatus::Yes);
@@ -102,7 +127,9 @@ pub(super) async fn run_query(
         }
         Query::Export { from } => return export(&mut node, from, style, out).await,
         Query::SingleFailures(question) => dry_run::single_failures(&mut node, &question).await?,
-        Query::Snapshot { file, anonymous } => return dry_run::save(&mut node, &file, anonymous, style, out).await,
+        Query::Snapshot { file, anonymous } => {
+            return dry_run::save(&mut node, &file, anonymous, style, out).await;
+        }
     };
     style.print(&answer, out)
 }
@@ -118,12 +145,28 @@ pub(super) async fn list(
 ) -> Result<OperatorResponse, AskError> {
     match listing {
         Listing::Brokers => node.ask(&RequestBody::Brokers).await,
-        Listing::Partitions { topic, problem, filter, amount } => {
-            let limit = if *amount == ListAmount::Fitting { style.rows() } else { None };
-            let page = limit.map_or(PartitionPage::After(None), |limit| PartitionPage::Worst { limit });
+        Listing::Partitions {
+            topic,
+            problem,
+            filter,
+            amount,
+        } => {
+            let limit = if *amount == ListAmount::Fitting {
+                style.rows()
+            } else {
+                None
+            };
+            let page = limit.map_or(PartitionPage::After(None), |limit| PartitionPage::Worst {
+                limit,
+            });
             list_partitions(
                 node,
-                PartitionQuery { topic: topic.clone(), problem: *problem, filter: filter.clone(), page },
+                PartitionQuery {
+                    topic: topic.clone(),
+                    problem: *problem,
+                    filter: filter.clone(),
+                    page,
+                },
             )
             .await
         }
@@ -131,13 +174,20 @@ pub(super) async fn list(
 }
 
 /// Lists partitions, if necessary from several pages.
-async fn list_partitions(node: &mut ApiEndpoint, mut query: PartitionQuery) -> Result<OperatorResponse, AskError> {
+async fn list_partitions(
+    node: &mut ApiEndpoint,
+    mut query: PartitionQuery,
+) -> Result<OperatorResponse, AskError> {
     let answer = node.ask(&RequestBody::Partitions(query.clone())).await?;
-    let OperatorResponse::Partitions(mut view) = answer else { return Ok(answer) };
+    let OperatorResponse::Partitions(mut view) = answer else {
+        return Ok(answer);
+    };
     while let Some(last) = view.more_after.take() {
         query.page = PartitionPage::After(Some(last));
         let answer = node.ask(&RequestBody::Partitions(query.clone())).await?;
-        let OperatorResponse::Partitions(next) = answer else { return Ok(answer) };
+        let OperatorResponse::Partitions(next) = answer else {
+            return Ok(answer);
+        };
         view.partitions.extend(next.partitions);
         // Stop if the next page does not advance. Otherwise this loop would never end.
         view.more_after = next.more_after.filter(|next| last < *next);
@@ -146,7 +196,8 @@ async fn list_partitions(node: &mut ApiEndpoint, mut query: PartitionQuery) -> R
     Ok(OperatorResponse::Partitions(view))
 }
 
-/// Asks until the broker may be restarted or the time is over. Writes what it waits for, but not to JSON output.
+/// Asks until the broker may be restarted or the time is over. Writes what it waits for, but not to
+/// JSON output.
 ///
 /// A node that does not answer may be restarting itself, so this also waits for the node.
 async fn restart_check(
@@ -171,7 +222,11 @@ async fn restart_check(
                 Ok(answer) => style.render(answer)?,
                 Err(error) => format!("{error}\n"),
             };
-            write!(out, "{text}waiting for up to {} more\n\n", render::duration(wait.saturating_sub(waited)))?;
+            write!(
+                out,
+                "{text}waiting for up to {} more\n\n",
+                render::duration(wait.saturating_sub(waited))
+            )?;
             out.flush()?;
         }
         waited = ticks.tick().await.duration_since(started_at);
@@ -182,14 +237,17 @@ async fn restart_check(
 fn may_change(answer: &Result<OperatorResponse, AskError>) -> bool {
     match answer {
         Ok(OperatorResponse::RestartCheck(view)) => {
-            let unknown = |reason: &RestartObjection| matches!(reason, RestartObjection::UnknownBroker { .. });
+            let unknown = |reason: &RestartObjection| {
+                matches!(reason, RestartObjection::UnknownBroker { .. })
+            };
             !view.may_restart && !view.reasons.iter().any(unknown)
         }
         other => is_unavailable(other),
     }
 }
 
-/// Writes all records from `from` on. Both output formats get the exact lines that the hash chain covers.
+/// Writes all records from `from` on. Both output formats get the exact lines that the hash chain
+/// covers.
 async fn export(
     node: &mut ApiEndpoint,
     mut from: RecordIndex,
@@ -225,13 +283,16 @@ mod tests {
     use crate::server::socket::tests::serve_in;
     use tanist_model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
     use tanist_model::change::{
-        BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView, ChangeWait,
+        BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeSummary,
+        ChangeView, ChangeWait,
     };
     use tanist_model::demotion::DemotionEnd;
     use tanist_model::ids::{BrokerId, PartitionId, TopicId};
     use tanist_model::operator::OperatorRequest;
     use tanist_model::operator::RequestRefusal;
-    use tanist_model::operator::replication::{PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView};
+    use tanist_model::operator::replication::{
+        PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView,
+    };
     use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
     use tanist_model::operator::view::BrokerView;
     use tanist_model::operator::view::StatusView;
@@ -240,18 +301,31 @@ mod tests {
     use tanist_text::render::Style;
 
     /// Starts a node that answers with `answer`. It stops with the test's runtime.
-    async fn node(answer: impl Fn(OperatorRequest) -> OperatorResponse + Send + Sync + 'static) -> tempfile::TempDir {
+    async fn node(
+        answer: impl Fn(OperatorRequest) -> OperatorResponse + Send + Sync + 'static,
+    ) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
-        serve_in(folder.path(), move |request| std::future::ready(answer(request))).await;
+        serve_in(folder.path(), move |request| {
+            std::future::ready(answer(request))
+        })
+        .await;
         folder
     }
 
     fn endpoint(folder: &tempfile::TempDir) -> ApiEndpoint {
-        ApiEndpoint { address: ApiAddress::Unix(folder.path().join("s")), tls: None, others: Vec::new() }
+        ApiEndpoint {
+            address: ApiAddress::Unix(folder.path().join("s")),
+            tls: None,
+            others: Vec::new(),
+        }
     }
 
     async fn run(query: Query, node: ApiEndpoint) -> (ExitStatus, String) {
-        let form = OutputStyle { format: OutputFormat::Table, style: Style::plain(100), terminal_lines: None };
+        let form = OutputStyle {
+            format: OutputFormat::Table,
+            style: Style::plain(100),
+            terminal_lines: None,
+        };
         let mut out = Vec::new();
         let status = run_query(query, node, form, &mut out).await.unwrap();
         (status, String::from_utf8(out).unwrap())
@@ -276,9 +350,15 @@ mod tests {
     #[tokio::test]
     async fn unanswered_question_is_not_said_to_take_effect() {
         let silent = node(|request| OperatorResponse::unanswered(&request.body)).await;
-        for (request, may_take_effect) in [(RequestBody::Status, false), (RequestBody::Resume, true)] {
+        for (request, may_take_effect) in
+            [(RequestBody::Status, false), (RequestBody::Resume, true)]
+        {
             let (status, text) = run(Query::Single(request), endpoint(&silent)).await;
-            assert_eq!((status, text.contains("taken effect")), (ExitStatus::Unreachable, may_take_effect), "{text}");
+            assert_eq!(
+                (status, text.contains("taken effect")),
+                (ExitStatus::Unreachable, may_take_effect),
+                "{text}"
+            );
         }
     }
 
@@ -296,15 +376,31 @@ mod tests {
         };
         let mut session = endpoint(&folder);
         let (answer, ()) = tokio::join!(session.ask(&RequestBody::Resume), death);
-        assert!(matches!(answer, Err(AskError::Unanswered { .. })), "{answer:?}");
+        assert!(
+            matches!(answer, Err(AskError::Unanswered { .. })),
+            "{answer:?}"
+        );
     }
 
     /// Advises to balance the leaders.
     fn advice() -> AdviceView {
-        let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
-        let problem = Problem::UnevenLoad { goal: Goal::Leaders, before_percent: 210, after_percent: 104 };
-        let remedy = Remedy::Refused { request, refusal: ChangeRefusal::NothingToChange };
-        AdviceView { advice: vec![Advice { problem, remedy }], ..AdviceView::default() }
+        let request = ChangeRequest::Balance {
+            what: BalanceGoal::Leaders,
+            bytes_max: None,
+        };
+        let problem = Problem::UnevenLoad {
+            goal: Goal::Leaders,
+            before_percent: 210,
+            after_percent: 104,
+        };
+        let remedy = Remedy::Refused {
+            request,
+            refusal: ChangeRefusal::NothingToChange,
+        };
+        AdviceView {
+            advice: vec![Advice { problem, remedy }],
+            ..AdviceView::default()
+        }
     }
 
     /// Returns the preview of a change, as a node in mode `observe` answers it.
@@ -318,9 +414,21 @@ mod tests {
             warnings: Vec::new(),
         };
         let waits = Some(ChangeWait::ObserveOnly);
-        let summary = ChangeSummary { id: None, approvals_needed: 0, waits, ..ChangeSummary::sample(request) };
+        let summary = ChangeSummary {
+            id: None,
+            approvals_needed: 0,
+            waits,
+            ..ChangeSummary::sample(request)
+        };
         let (topics, plan) = (BTreeMap::new(), Arc::new(plan));
-        let view = ChangeView { summary, plan, replaces: None, topics, effect: None, review: None };
+        let view = ChangeView {
+            summary,
+            plan,
+            replaces: None,
+            topics,
+            effect: None,
+            review: None,
+        };
         OperatorResponse::Change(Box::new(view))
     }
 
@@ -331,31 +439,65 @@ mod tests {
             _ => OperatorResponse::Refused(RequestRefusal::ObserveOnly),
         })
         .await;
-        let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
+        let request = ChangeRequest::Balance {
+            what: BalanceGoal::Leaders,
+            bytes_max: None,
+        };
         let ask = |command| run(Query::Single(RequestBody::Change(command)), endpoint(&node));
         let (status, text) = ask(ChangeCommand::propose(request.clone())).await;
         let expected = "This is only a preview. Nothing was recorded.\nTanist only observes. ";
-        assert!(text.starts_with(expected) && text.contains("act.mode=approve"), "{text}");
+        assert!(
+            text.starts_with(expected) && text.contains("act.mode=approve"),
+            "{text}"
+        );
         assert_eq!(status, ExitStatus::No);
-        assert_eq!(ask(ChangeCommand::preview(request)).await, (ExitStatus::Yes, text));
+        assert_eq!(
+            ask(ChangeCommand::preview(request)).await,
+            (ExitStatus::Yes, text)
+        );
     }
 
     #[tokio::test]
     async fn maintenance_tells_scripts_if_the_leaders_have_not_moved() {
         let node = node(|request| match request.body {
             RequestBody::Status => {
-                let demote = ChangeRequest::Demote { brokers: [BrokerId(2)].into(), end: DemotionEnd::AfterWork };
-                let change = ChangeSummary { waits: Some(ChangeWait::TanistPaused), ..ChangeSummary::sample(demote) };
-                let brokers = vec![BrokerView { partitions_led: 1, ..BrokerView::silent(BrokerId(4), Duration::ZERO) }];
-                OperatorResponse::Status(Box::new(StatusView { changes: vec![change], brokers, ..StatusView::empty() }))
+                let demote = ChangeRequest::Demote {
+                    brokers: [BrokerId(2)].into(),
+                    end: DemotionEnd::AfterWork,
+                };
+                let change = ChangeSummary {
+                    waits: Some(ChangeWait::TanistPaused),
+                    ..ChangeSummary::sample(demote)
+                };
+                let brokers = vec![BrokerView {
+                    partitions_led: 1,
+                    ..BrokerView::silent(BrokerId(4), Duration::ZERO)
+                }];
+                OperatorResponse::Status(Box::new(StatusView {
+                    changes: vec![change],
+                    brokers,
+                    ..StatusView::empty()
+                }))
             }
             _ => OperatorResponse::Maintenance(BTreeMap::new()),
         })
         .await;
-        for (broker, expected) in [(2, ExitStatus::Held), (3, ExitStatus::Yes), (4, ExitStatus::Held)] {
+        for (broker, expected) in [
+            (2, ExitStatus::Held),
+            (3, ExitStatus::Yes),
+            (4, ExitStatus::Held),
+        ] {
             let (brokers, lasts) = ([BrokerId(broker)].into(), Duration::from_hours(2));
-            let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
-            assert_eq!(run(Query::Single(begin), endpoint(&node)).await.0, expected, "b{broker}");
+            let begin = RequestBody::BeginMaintenance {
+                brokers,
+                lasts,
+                reason: "disks".parse().unwrap(),
+            };
+            assert_eq!(
+                run(Query::Single(begin), endpoint(&node)).await.0,
+                expected,
+                "b{broker}"
+            );
         }
     }
 
@@ -364,11 +506,20 @@ mod tests {
         let node = node(|request| match request.body {
             RequestBody::Interpret { sentence, focus } => {
                 let topics = ["orders".to_owned()].into();
-                let names = Names { topics, ..Names::default() };
-                let context = Context { names: &names, focus: &focus, now: jiff::civil::DateTime::MIN };
+                let names = Names {
+                    topics,
+                    ..Names::default()
+                };
+                let context = Context {
+                    names: &names,
+                    focus: &focus,
+                    now: jiff::civil::DateTime::MIN,
+                };
                 OperatorResponse::Interpreted(Box::new(understand(&sentence, context)))
             }
-            RequestBody::Change(ChangeCommand::Advise) => OperatorResponse::Advice(Box::new(advice())),
+            RequestBody::Change(ChangeCommand::Advise) => {
+                OperatorResponse::Advice(Box::new(advice()))
+            }
             _ => OperatorResponse::OutcomeUnknown,
         })
         .await;
@@ -384,9 +535,15 @@ mod tests {
             "status",
         ];
         let lines = typed.iter().map(|line| Ok((*line).to_owned()));
-        let style = OutputStyle { format: OutputFormat::Table, style: Style::plain(200), terminal_lines: None };
+        let style = OutputStyle {
+            format: OutputFormat::Table,
+            style: Style::plain(200),
+            terminal_lines: None,
+        };
         let (mut session, mut out) = (endpoint(&node), Vec::new());
-        let status = chat(&mut session, lines, Prompt::Hidden, style, &mut out).await.unwrap();
+        let status = chat(&mut session, lines, Prompt::Hidden, style, &mut out)
+            .await
+            .unwrap();
         let text = String::from_utf8(out).unwrap();
         let expected = [
             "  1. tanist change replicas orders 3",
@@ -397,8 +554,15 @@ mod tests {
             "I do not understand this",
         ];
         let places: Vec<Option<usize>> = expected.iter().map(|part| text.find(part)).collect();
-        assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{text}");
-        assert_eq!((status, text.contains("tanist status")), (ExitStatus::Yes, false), "{text}");
+        assert!(
+            places.iter().all(Option::is_some) && places.is_sorted(),
+            "{text}"
+        );
+        assert_eq!(
+            (status, text.contains("tanist status")),
+            (ExitStatus::Yes, false),
+            "{text}"
+        );
     }
 
     #[tokio::test]
@@ -406,23 +570,47 @@ mod tests {
         let folder = node(|_| OperatorResponse::Maintenance(BTreeMap::new())).await;
         let down = ApiAddress::Unix(folder.path().join("down"));
         let ask = |others| {
-            let endpoint = ApiEndpoint { address: down.clone(), tls: None, others };
+            let endpoint = ApiEndpoint {
+                address: down.clone(),
+                tls: None,
+                others,
+            };
             run(Query::Single(RequestBody::Maintenance), endpoint)
         };
         let (status, text) = ask(vec![endpoint(&folder).address]).await;
-        assert_eq!((status, text.as_str()), (ExitStatus::Yes, "no broker is in maintenance\n"));
+        assert_eq!(
+            (status, text.as_str()),
+            (ExitStatus::Yes, "no broker is in maintenance\n")
+        );
     }
 
     #[tokio::test]
     async fn export_writes_all_pages() {
         let page = |request: OperatorRequest| {
-            let RequestBody::AuditExport { from: RecordIndex(from) } = request.body else { panic!("{request:?}") };
+            let RequestBody::AuditExport {
+                from: RecordIndex(from),
+            } = request.body
+            else {
+                panic!("{request:?}")
+            };
             let next = (from < 2).then_some(RecordIndex(from + 1));
-            OperatorResponse::ExportPage { lines: vec![format!("{{\"index\":{from}}}")], next }
+            OperatorResponse::ExportPage {
+                lines: vec![format!("{{\"index\":{from}}}")],
+                next,
+            }
         };
         let history = node(page).await;
-        let (status, text) = run(Query::Export { from: RecordIndex(1) }, endpoint(&history)).await;
-        assert_eq!((status, text.as_str()), (ExitStatus::Yes, "{\"index\":1}\n{\"index\":2}\n"));
+        let (status, text) = run(
+            Query::Export {
+                from: RecordIndex(1),
+            },
+            endpoint(&history),
+        )
+        .await;
+        assert_eq!(
+            (status, text.as_str()),
+            (ExitStatus::Yes, "{\"index\":1}\n{\"index\":2}\n")
+        );
     }
 
     #[tokio::test]
@@ -430,22 +618,48 @@ mod tests {
         let asked = Arc::new(Mutex::new(0));
         let count = asked.clone();
         let node = node(move |request| {
-            let RequestBody::RestartCheck(check) = request.body else { panic!("{request:?}") };
+            let RequestBody::RestartCheck(check) = request.body else {
+                panic!("{request:?}")
+            };
             let mut asked = count.lock().unwrap();
             *asked += 1;
-            let reasons = if *asked < 3 { vec![RestartObjection::NoMajority] } else { vec![] };
+            let reasons = if *asked < 3 {
+                vec![RestartObjection::NoMajority]
+            } else {
+                vec![]
+            };
             let may_restart = reasons.is_empty();
             let (broker, relieved) = (check.broker, BTreeMap::new());
-            let view = RestartCheckView { impacts: Vec::new(), broker, may_restart, reasons, is_down: false, relieved };
+            let view = RestartCheckView {
+                impacts: Vec::new(),
+                broker,
+                may_restart,
+                reasons,
+                is_down: false,
+                relieved,
+            };
             OperatorResponse::RestartCheck(view)
         })
         .await;
-        let check = RestartCheck { broker: BrokerId(2), interruption: Interruption::Forbidden };
-        let ask = |seconds| Query::RestartCheck { check, wait: Duration::from_secs(seconds) };
+        let check = RestartCheck {
+            broker: BrokerId(2),
+            interruption: Interruption::Forbidden,
+        };
+        let ask = |seconds| Query::RestartCheck {
+            check,
+            wait: Duration::from_secs(seconds),
+        };
         let (status, text) = run(ask(0), endpoint(&node)).await;
-        assert_eq!((status, text.starts_with("NO, do not restart b2 now:\n")), (ExitStatus::No, true), "{text}");
+        assert_eq!(
+            (status, text.starts_with("NO, do not restart b2 now:\n")),
+            (ExitStatus::No, true),
+            "{text}"
+        );
         let (status, text) = run(ask(60), endpoint(&node)).await;
-        assert!(text.ends_with("waiting for up to 1 min more\n\nyes, b2 may be restarted now\n"), "{text}");
+        assert!(
+            text.ends_with("waiting for up to 1 min more\n\nyes, b2 may be restarted now\n"),
+            "{text}"
+        );
         assert_eq!((status, *asked.lock().unwrap()), (ExitStatus::Yes, 3));
     }
 
@@ -461,11 +675,21 @@ mod tests {
             problems: problems.to_vec(),
         };
         let node = node(move |request| {
-            let RequestBody::Partitions(PartitionQuery { page: PartitionPage::After(last), .. }) = request.body else {
+            let RequestBody::Partitions(PartitionQuery {
+                page: PartitionPage::After(last),
+                ..
+            }) = request.body
+            else {
                 panic!("{request:?}")
             };
-            let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
-            let counts = PartitionCounts { partitions: 2, ..PartitionCounts::default() };
+            let id = PartitionId {
+                topic: TopicId([1; 16]),
+                number: 0,
+            };
+            let counts = PartitionCounts {
+                partitions: 2,
+                ..PartitionCounts::default()
+            };
             OperatorResponse::Partitions(match last {
                 None => PartitionsView {
                     counts,
@@ -487,7 +711,15 @@ mod tests {
             amount: ListAmount::Fitting,
         };
         let (status, text) = run(Query::List(all), endpoint(&node)).await;
-        let rows: Vec<&str> = text.lines().skip(3).map(|line| line.split(' ').next().unwrap()).collect();
-        assert_eq!((status, rows), (ExitStatus::Yes, vec!["t-1", "t-0"]), "{text}");
+        let rows: Vec<&str> = text
+            .lines()
+            .skip(3)
+            .map(|line| line.split(' ').next().unwrap())
+            .collect();
+        assert_eq!(
+            (status, rows),
+            (ExitStatus::Yes, vec!["t-1", "t-0"]),
+            "{text}"
+        );
     }
 }

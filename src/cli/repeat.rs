@@ -64,7 +64,11 @@ async fn append(
 }
 
 /// Draws each list over the one before. An error is shown until the node answers again.
-async fn redraw(node: &mut ApiEndpoint, listing: &Listing, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
+async fn redraw(
+    node: &mut ApiEndpoint,
+    listing: &Listing,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<()> {
     let mut ticks = ticks();
     loop {
         ticks.tick().await;
@@ -85,7 +89,8 @@ fn ticks() -> tokio::time::Interval {
     ticks
 }
 
-/// Returns the text from the top left corner on, without clearing the screen first, so that it does not flicker.
+/// Returns the text from the top left corner on, without clearing the screen first, so that it does
+/// not flicker.
 fn screen(text: &str, terminal_lines: Option<u16>) -> String {
     let lines = terminal_lines.map_or(usize::MAX, usize::from);
     let shown = text.lines().take(lines.saturating_sub(2));
@@ -102,7 +107,8 @@ mod tests {
     #[test]
     fn screen_has_at_most_the_lines_of_the_terminal() {
         let text = "one\ntwo\nthree\nfour\n";
-        let full = "\u{1b}[Hone\u{1b}[K\r\ntwo\u{1b}[K\r\n\u{1b}[J\r\nRefreshed every 2 s. Ctrl+C ends.";
+        let full =
+            "\u{1b}[Hone\u{1b}[K\r\ntwo\u{1b}[K\r\n\u{1b}[J\r\nRefreshed every 2 s. Ctrl+C ends.";
         assert_eq!(screen(text, Some(4)), full);
         assert_eq!(screen(text, None).lines().count(), 6);
     }

@@ -1,7 +1,9 @@
-//! `tanist restart`: asks the nodes who is next, and runs the person's command for that broker or controller.
+//! `tanist restart`: asks the nodes who is next, and runs the person's command for that broker or
+//! controller.
 //!
-//! The command never leaves this process. Before it runs, the nodes have recorded that it will. After a lost answer, the
-//! call compares their record with what it has really done, and corrects the record.
+//! The command never leaves this process. Before it runs, the nodes have recorded that it will.
+//! After a lost answer, the call compares their record with what it has really done, and corrects
+//! the record.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -19,15 +21,16 @@ use crate::command_language::restart::{CallArguments, RestartCall, Start};
 use tanist_model::ids::RequestId;
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::restart::{
-    KafkaProcess, Restart, RestartCommand, RestartNext, RestartPhase, RestartRefusal, RestartStatus, RestartStep,
-    RestartStop, RestartView,
+    KafkaProcess, Restart, RestartCommand, RestartNext, RestartPhase, RestartRefusal,
+    RestartStatus, RestartStep, RestartStop, RestartView,
 };
 use tanist_text::Text;
 use tanist_text::render::{self, Style};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A command runs only this soon after the question whether it may. Otherwise, this machine may have been asleep.
+/// A command runs only this soon after the question whether it may. Otherwise, this machine may
+/// have been asleep.
 const CHECK_VALID_FOR: Duration = Duration::from_secs(8);
 
 /// Shorter waits are normal, so the call does not mention them.
@@ -43,7 +46,11 @@ impl RestartCall {
     ) -> anyhow::Result<ExitStatus> {
         let (call, options) = (request_id(), self.arguments.options());
         let start = match self.start {
-            Start::Begin(processes) => RestartCommand::Begin { call, processes, options },
+            Start::Begin(processes) => RestartCommand::Begin {
+                call,
+                processes,
+                options,
+            },
             Start::Resume => RestartCommand::Resume { call, options },
         };
         let answer = node.ask(&RequestBody::Restart(start)).await?;
@@ -52,9 +59,19 @@ impl RestartCall {
         }
         let resume = self.arguments.resume_command();
         let (running, ended) = (BTreeMap::new(), BTreeMap::new());
-        let mut runner = Runner { node, call, arguments: self.arguments, running, ended };
-        let mut progress =
-            ProgressLines { format: style.format, phases: BTreeMap::new(), wait: None, last_line_at: Timestamp::now() };
+        let mut runner = Runner {
+            node,
+            call,
+            arguments: self.arguments,
+            running,
+            ended,
+        };
+        let mut progress = ProgressLines {
+            format: style.format,
+            phases: BTreeMap::new(),
+            wait: None,
+            last_line_at: Timestamp::now(),
+        };
         let ended = tokio::select! {
             ended = runner.run(&mut progress, out) => ended,
             _ = tokio::signal::ctrl_c() => Err(CommandError { status: ExitStatus::No, message: "interrupted".to_owned() }.into()),
@@ -63,7 +80,10 @@ impl RestartCall {
             Ok(view) => view,
             Err(error) => {
                 runner.stop().await;
-                let (status, message) = (ExitStatus::of_error(&error), format!("{error:#}. To go on: {resume}"));
+                let (status, message) = (
+                    ExitStatus::of_error(&error),
+                    format!("{error:#}. To go on: {resume}"),
+                );
                 return Err(CommandError { status, message }.into());
             }
         };
@@ -72,7 +92,11 @@ impl RestartCall {
             style.print(&OperatorResponse::Restart(Box::new(view)), out)?;
         } else if restart.call == call {
             // Line breaks would keep people from pasting the command.
-            writeln!(out, "\n{}", Text::join(render::restart_lines(restart, &resume), "\n").plain())?;
+            writeln!(
+                out,
+                "\n{}",
+                Text::join(render::restart_lines(restart, &resume), "\n").plain()
+            )?;
         } else {
             writeln!(
                 out,
@@ -80,7 +104,11 @@ impl RestartCall {
                 render::escape(restart.by.name())
             )?;
         }
-        Ok(if is_done { ExitStatus::Yes } else { ExitStatus::No })
+        Ok(if is_done {
+            ExitStatus::Yes
+        } else {
+            ExitStatus::No
+        })
     }
 }
 
@@ -94,7 +122,8 @@ struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Returns the restart when this call has nothing more to do. It never kills a command, which may be installing a patch.
+    /// Returns the restart when this call has nothing more to do. It never kills a command, which
+    /// may be installing a patch.
     async fn run(
         &mut self,
         progress: &mut ProgressLines,
@@ -105,7 +134,8 @@ impl Runner<'_> {
             let asked_at = Timestamp::now();
             let answer = self.node.ask(&RequestBody::RestartStatus).await;
             if is_unavailable(&answer) && elapsed(answered_at) < self.arguments.timeout {
-                let text = answer.map_or_else(|error| error.to_string(), |answer| one_line(&answer));
+                let text =
+                    answer.map_or_else(|error| error.to_string(), |answer| one_line(&answer));
                 progress.show_wait(Some(format!("The restart waits for Tanist: {text}")), out)?;
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
@@ -127,11 +157,15 @@ impl Runner<'_> {
             match step {
                 Some(step) if self.record(restart, &step).await? => match step {
                     RestartStep::RunCommands(processes) if elapsed(asked_at) < CHECK_VALID_FOR => {
-                        processes.into_iter().for_each(|process| self.start_command(process));
+                        processes
+                            .into_iter()
+                            .for_each(|process| self.start_command(process));
                     }
                     _ => {}
                 },
-                None if self.running.is_empty() && (!is_own || view.next.is_none()) => return Ok(view),
+                None if self.running.is_empty() && (!is_own || view.next.is_none()) => {
+                    return Ok(view);
+                }
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
@@ -140,20 +174,32 @@ impl Runner<'_> {
     /// Returns the step that corrects the record of a command which does not run here.
     fn unreported_result(&self, restart: &Restart) -> Option<RestartStep> {
         let recorded = restart.in_phase(|phase| matches!(phase, RestartPhase::CommandRuns { .. }));
-        let process = recorded.into_iter().find(|process| !self.running.contains_key(process))?;
-        Some(self.ended.get(&process).cloned().unwrap_or(RestartStep::CommandSkipped(process)))
+        let process = recorded
+            .into_iter()
+            .find(|process| !self.running.contains_key(process))?;
+        Some(
+            self.ended
+                .get(&process)
+                .cloned()
+                .unwrap_or(RestartStep::CommandSkipped(process)),
+        )
     }
 
     /// Returns whether the nodes have certainly recorded the step.
     async fn record(&mut self, restart: &Restart, step: &RestartStep) -> anyhow::Result<bool> {
-        let command = RestartCommand::Advance { seen: restart.last_record, step: step.clone() };
+        let command = RestartCommand::Advance {
+            seen: restart.last_record,
+            step: step.clone(),
+        };
         let answer = self.node.ask(&RequestBody::Restart(command)).await;
         if is_unavailable(&answer) {
             return Ok(false);
         }
         match answer? {
             OperatorResponse::Done { .. } => Ok(true),
-            OperatorResponse::Refused(RequestRefusal::Restart(RestartRefusal::OutOfDate)) => Ok(false),
+            OperatorResponse::Refused(RequestRefusal::Restart(RestartRefusal::OutOfDate)) => {
+                Ok(false)
+            }
             other => Err(error_of(&other)),
         }
     }
@@ -161,7 +207,11 @@ impl Runner<'_> {
     fn start_command(&mut self, process: KafkaProcess) {
         let mut shell = Command::new("sh");
         // Standard output is for the progress, which may be JSON.
-        shell.arg("-c").arg(self.arguments.command_for(process)).stdin(Stdio::null()).stdout(std::io::stderr());
+        shell
+            .arg("-c")
+            .arg(self.arguments.command_for(process))
+            .stdin(Stdio::null())
+            .stdout(std::io::stderr());
         match shell.spawn() {
             Ok(child) => {
                 self.running.insert(process, child);
@@ -176,20 +226,29 @@ impl Runner<'_> {
 
     fn collect_results(&mut self) {
         self.running.retain(|process, child| {
-            let Some(ended) = child.try_wait().transpose() else { return true };
-            self.ended.insert(*process, result_step(*process, ended.ok().and_then(|status| status.code())));
+            let Some(ended) = child.try_wait().transpose() else {
+                return true;
+            };
+            self.ended.insert(
+                *process,
+                result_step(*process, ended.ok().and_then(|status| status.code())),
+            );
             false
         });
     }
 
-    /// Tells the nodes that this call ends early, so that chosen brokers get their leadership back at once.
+    /// Tells the nodes that this call ends early, so that chosen brokers get their leadership back
+    /// at once.
     async fn stop(&mut self) {
-        if let Ok(OperatorResponse::Restart(view)) = self.node.ask(&RequestBody::RestartStatus).await
+        if let Ok(OperatorResponse::Restart(view)) =
+            self.node.ask(&RequestBody::RestartStatus).await
             && view.restart.call == self.call
             && view.restart.status == RestartStatus::Running
         {
             // If this fails, the nodes stop the restart after its timeout.
-            let _ = self.record(&view.restart, &RestartStep::Stop(RestartStop::CallEnded)).await;
+            let _ = self
+                .record(&view.restart, &RestartStep::Stop(RestartStop::CallEnded))
+                .await;
         }
     }
 }
@@ -197,16 +256,26 @@ impl Runner<'_> {
 fn result_step(process: KafkaProcess, exit_status: Option<i32>) -> RestartStep {
     match exit_status {
         Some(0) => RestartStep::CommandSucceeded(process),
-        _ => RestartStep::Stop(RestartStop::CommandFailed { process, exit_status }),
+        _ => RestartStep::Stop(RestartStop::CommandFailed {
+            process,
+            exit_status,
+        }),
     }
 }
 
 fn one_line(answer: &OperatorResponse) -> String {
-    render::answer(answer, Style::plain(u16::MAX)).trim_end().trim_end_matches('.').to_owned()
+    render::answer(answer, Style::plain(u16::MAX))
+        .trim_end()
+        .trim_end_matches('.')
+        .to_owned()
 }
 
 fn error_of(answer: &OperatorResponse) -> anyhow::Error {
-    CommandError { status: ExitStatus::of_answer(answer), message: one_line(answer) }.into()
+    CommandError {
+        status: ExitStatus::of_answer(answer),
+        message: one_line(answer),
+    }
+    .into()
 }
 
 /// Uses the wall clock, because that also counts the time in which a laptop sleeps.
@@ -214,7 +283,8 @@ fn elapsed(since: Timestamp) -> Duration {
     Timestamp::now().duration_since(since).unsigned_abs()
 }
 
-/// Writes a line for each step of a process, and for each long wait. JSON output gets only the result.
+/// Writes a line for each step of a process, and for each long wait. JSON output gets only the
+/// result.
 struct ProgressLines {
     format: OutputFormat,
     phases: BTreeMap<KafkaProcess, RestartPhase>,
@@ -225,13 +295,24 @@ struct ProgressLines {
 impl ProgressLines {
     fn show(&mut self, view: &RestartView, out: &mut impl Write) -> std::io::Result<()> {
         for (process, phase) in &view.restart.processes {
-            if self.phases.insert(*process, *phase).unwrap_or(RestartPhase::Waiting) != *phase {
+            if self
+                .phases
+                .insert(*process, *phase)
+                .unwrap_or(RestartPhase::Waiting)
+                != *phase
+            {
                 self.write(&render::restart_phase(*process, *phase), out)?;
             }
         }
         // The line about the phase has said this already.
-        let next = view.next.as_ref().filter(|next| !matches!(next, RestartNext::WaitForReturn(_)));
-        self.show_wait(next.and_then(render::restart_next).map(|wait| wait.plain()), out)
+        let next = view
+            .next
+            .as_ref()
+            .filter(|next| !matches!(next, RestartNext::WaitForReturn(_)));
+        self.show_wait(
+            next.and_then(render::restart_next).map(|wait| wait.plain()),
+            out,
+        )
     }
 
     fn show_wait(&mut self, wait: Option<String>, out: &mut impl Write) -> std::io::Result<()> {
@@ -248,7 +329,11 @@ impl ProgressLines {
     fn write(&mut self, text: &str, out: &mut impl Write) -> std::io::Result<()> {
         (self.last_line_at, self.wait) = (Timestamp::now(), None);
         if self.format == OutputFormat::Table {
-            writeln!(out, "{} UTC  {text}", self.last_line_at.strftime("%H:%M:%S"))?;
+            writeln!(
+                out,
+                "{} UTC  {text}",
+                self.last_line_at.strftime("%H:%M:%S")
+            )?;
         }
         out.flush()
     }
@@ -268,15 +353,29 @@ mod tests {
 
     fn arguments(command: String) -> CallArguments {
         let (command, timeout) = (Some(command), Duration::from_mins(30));
-        CallArguments { command, controller_command: None, at_once: 1, timeout, accept_interruption: false }
+        CallArguments {
+            command,
+            controller_command: None,
+            at_once: 1,
+            timeout,
+            accept_interruption: false,
+        }
     }
 
     #[test]
     fn resume_command_repeats_the_options() {
         let controller_command = Some("restart {controller}".to_owned());
-        let arguments = CallArguments { controller_command, at_once: 2, ..arguments("ssh kafka-{broker}".to_owned()) };
-        let expected = "--command 'ssh kafka-{broker}' --controller-command 'restart {controller}' --at-once 2";
-        assert_eq!(arguments.resume_command(), format!("tanist restart resume {expected}"));
+        let arguments = CallArguments {
+            controller_command,
+            at_once: 2,
+            ..arguments("ssh kafka-{broker}".to_owned())
+        };
+        let expected = "--command 'ssh kafka-{broker}' --controller-command 'restart {controller}' \
+                        --at-once 2";
+        assert_eq!(
+            arguments.resume_command(),
+            format!("tanist restart resume {expected}")
+        );
         let commands = [B1, "k101".parse().unwrap()].map(|process| arguments.command_for(process));
         assert_eq!(commands, ["ssh kafka-1", "restart 101"]);
     }
@@ -288,33 +387,65 @@ mod tests {
         let state = Arc::new(Mutex::new(Restart::sample("b1")));
         let node = move |request: OperatorRequest| {
             let mut restart = state.lock().unwrap();
-            let mut answer = OperatorResponse::Done { record: None, plan: None, copying: None };
+            let mut answer = OperatorResponse::Done {
+                record: None,
+                plan: None,
+                copying: None,
+            };
             match request.body {
                 RequestBody::Restart(RestartCommand::Resume { call, .. }) => restart.call = call,
-                RequestBody::Restart(RestartCommand::Advance { step: RestartStep::RunCommands(_), .. }) => {
-                    restart.processes.insert(B1, RestartPhase::CommandRuns { went_down: false });
+                RequestBody::Restart(RestartCommand::Advance {
+                    step: RestartStep::RunCommands(_),
+                    ..
+                }) => {
+                    restart
+                        .processes
+                        .insert(B1, RestartPhase::CommandRuns { went_down: false });
                     answer = OperatorResponse::OutcomeUnknown;
                 }
                 RequestBody::Restart(RestartCommand::Advance { step, .. }) => {
                     assert_eq!(step, RestartStep::CommandSkipped(B1));
-                    (restart.processes, restart.status) =
-                        ([(B1, RestartPhase::Waiting)].into(), RestartStatus::Cancelled);
+                    (restart.processes, restart.status) = (
+                        [(B1, RestartPhase::Waiting)].into(),
+                        RestartStatus::Cancelled,
+                    );
                 }
                 _ => {
-                    let next = (!restart.has_ended()).then(|| RestartNext::Step(RestartStep::RunCommands([B1].into())));
-                    answer = OperatorResponse::Restart(Box::new(RestartView { restart: restart.clone(), next }));
+                    let next = (!restart.has_ended())
+                        .then(|| RestartNext::Step(RestartStep::RunCommands([B1].into())));
+                    answer = OperatorResponse::Restart(Box::new(RestartView {
+                        restart: restart.clone(),
+                        next,
+                    }));
                 }
             }
             std::future::ready(answer)
         };
         serve_in(folder.path(), node).await;
-        let mut node =
-            ApiEndpoint { address: ApiAddress::Unix(folder.path().join("s")), tls: None, others: Vec::new() };
+        let mut node = ApiEndpoint {
+            address: ApiAddress::Unix(folder.path().join("s")),
+            tls: None,
+            others: Vec::new(),
+        };
         let arguments = arguments(format!("touch {}/{{broker}}", folder.path().display()));
-        let style = OutputStyle { format: OutputFormat::Table, style: Style::plain(100), terminal_lines: None };
+        let style = OutputStyle {
+            format: OutputFormat::Table,
+            style: Style::plain(100),
+            terminal_lines: None,
+        };
         let mut out = Vec::new();
-        let run = RestartCall { start: Start::Resume, arguments }.run(&mut node, style, &mut out);
-        assert_eq!(tokio::time::timeout(Duration::from_secs(20), run).await.unwrap().unwrap(), ExitStatus::No);
+        let run = RestartCall {
+            start: Start::Resume,
+            arguments,
+        }
+        .run(&mut node, style, &mut out);
+        assert_eq!(
+            tokio::time::timeout(Duration::from_secs(20), run)
+                .await
+                .unwrap()
+                .unwrap(),
+            ExitStatus::No
+        );
         assert!(!folder.path().join("1").exists());
     }
 }

@@ -14,27 +14,54 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::{ScenarioOutput, Simulation};
 use crate::demo::run_demo;
-use tanist_sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
+use tanist_sim::bug_scan::{
+    BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page,
+};
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::{RandomRun, RandomWorld, shrink};
-use tanist_sim::scenario::{Comparison, RecordedRun, ScenarioResult, replay, replay_measured, text_of};
+use tanist_sim::scenario::{
+    Comparison, RecordedRun, ScenarioResult, replay, replay_measured, text_of,
+};
 
 /// A long run reports its progress once per simulated hour.
 const SECONDS_PER_HOUR: u64 = 3600;
 
 /// Runs a simulation. Returns [`ExitStatus::No`] if an invariant or an expectation failed.
-pub(super) async fn simulate(what: Simulation, output: OutputFormat, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
+pub(super) async fn simulate(
+    what: Simulation,
+    output: OutputFormat,
+    to: &mut dyn Write,
+) -> anyhow::Result<ExitStatus> {
     match what {
-        Simulation::Scenario { file, output: answers } => scenario(&file, answers, output, to),
+        Simulation::Scenario {
+            file,
+            output: answers,
+        } => scenario(&file, answers, output, to),
         Simulation::Demo(show) => run_demo(show, output, to).await,
-        Simulation::InjectedBugs { folder, seeds, span, report: page } => {
-            let before = page.as_deref().and_then(|page| std::fs::read_to_string(page).ok());
-            let known = before.and_then(|page| parse_page(&page)).unwrap_or_default();
-            let scan = BugScan { scenarios: read_scenarios(&folder)?, seeds, span, previous: known };
+        Simulation::InjectedBugs {
+            folder,
+            seeds,
+            span,
+            report: page,
+        } => {
+            let before = page
+                .as_deref()
+                .and_then(|page| std::fs::read_to_string(page).ok());
+            let known = before
+                .and_then(|page| parse_page(&page))
+                .unwrap_or_default();
+            let scan = BugScan {
+                scenarios: read_scenarios(&folder)?,
+                seeds,
+                span,
+                previous: known,
+            };
             run_injected_bugs(&scan, page.as_deref(), output, to)
         }
         Simulation::RandomTimeline(world) => print_random_timeline(&world, output, to),
-        Simulation::Random { world, seeds, save } => run_random(&world, seeds, save.as_deref(), output, to),
+        Simulation::Random { world, seeds, save } => {
+            run_random(&world, seeds, save.as_deref(), output, to)
+        }
     }
 }
 
@@ -44,13 +71,19 @@ fn scenario(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text =
+        std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let began = clock::now();
     let (played, course) = match answers {
         ScenarioOutput::WithSummary => replay_measured(&text),
-        ScenarioOutput::TimelineOnly | ScenarioOutput::RewriteFile => replay(&text).map(|played| (played, None)),
+        ScenarioOutput::TimelineOnly | ScenarioOutput::RewriteFile => {
+            replay(&text).map(|played| (played, None))
+        }
     }
-    .map_err(|error| CommandError { status: ExitStatus::Usage, message: format!("{}: {error}", file.display()) })?;
+    .map_err(|error| CommandError {
+        status: ExitStatus::Usage,
+        message: format!("{}: {error}", file.display()),
+    })?;
     let took = clock::now().saturating_duration_since(began);
     match (answers, output) {
         (ScenarioOutput::WithSummary | ScenarioOutput::TimelineOnly, OutputFormat::Table) => {
@@ -60,35 +93,58 @@ fn scenario(
             write!(to, "{}", played.text)?;
         }
         (ScenarioOutput::WithSummary | ScenarioOutput::TimelineOnly, OutputFormat::Json) => {
-            scenario_json(file, &played, took, course.and_then(RecordedRun::compare), to)?;
+            scenario_json(
+                file,
+                &played,
+                took,
+                course.and_then(RecordedRun::compare),
+                to,
+            )?;
         }
         (ScenarioOutput::RewriteFile, OutputFormat::Table | OutputFormat::Json) => {
-            std::fs::write(file, &played.text).with_context(|| format!("cannot write {}", file.display()))?;
+            std::fs::write(file, &played.text)
+                .with_context(|| format!("cannot write {}", file.display()))?;
         }
     }
     for failure in &played.failures {
         writeln!(std::io::stderr(), "{}: {failure}", file.display())?;
     }
-    let other = if answers == ScenarioOutput::RewriteFile { None } else { first_difference(&text, &played.text) };
+    let other = if answers == ScenarioOutput::RewriteFile {
+        None
+    } else {
+        first_difference(&text, &played.text)
+    };
     if let Some((line, now)) = other {
         writeln!(
             std::io::stderr(),
-            "{}: the output differs from line {line} on, which is now {now:?}. To accept it, add --rewrite",
+            "{}: the output differs from line {line} on, which is now {now:?}. To accept it, add \
+             --rewrite",
             file.display()
         )?;
     }
-    Ok(if played.failures.is_empty() && other.is_none() { ExitStatus::Yes } else { ExitStatus::No })
+    Ok(if played.failures.is_empty() && other.is_none() {
+        ExitStatus::Yes
+    } else {
+        ExitStatus::No
+    })
 }
 
-/// Returns the first line that differs from the recorded output, or `None` if the file has no output yet.
+/// Returns the first line that differs from the recorded output, or `None` if the file has no
+/// output yet.
 fn first_difference<'a>(text: &str, played: &'a str) -> Option<(usize, &'a str)> {
     if !text.lines().any(|line| line == "----") {
         return None;
     }
     let end = text.lines().map(Some).chain(std::iter::repeat(None));
     let differs = |((_, now), recorded): &((usize, &str), Option<&str>)| Some(*now) != *recorded;
-    let first = (1..).zip(played.lines()).zip(end).find(differs).map(|((line, now), _)| (line, now));
-    first.or_else(|| (text.lines().count() != played.lines().count()).then(|| (played.lines().count() + 1, "")))
+    let first = (1..)
+        .zip(played.lines())
+        .zip(end)
+        .find(differs)
+        .map(|((line, now), _)| (line, now));
+    first.or_else(|| {
+        (text.lines().count() != played.lines().count()).then(|| (played.lines().count() + 1, ""))
+    })
 }
 
 fn scenario_json(
@@ -144,19 +200,36 @@ fn run_injected_bugs(
         rows.extend(row);
     }
     if let Some(file) = file {
-        std::fs::write(file, render_page(&rows)).with_context(|| format!("cannot write {}", file.display()))?;
+        std::fs::write(file, render_page(&rows))
+            .with_context(|| format!("cannot write {}", file.display()))?;
     }
-    Ok(if missed == 0 { ExitStatus::Yes } else { ExitStatus::No })
+    Ok(if missed == 0 {
+        ExitStatus::Yes
+    } else {
+        ExitStatus::No
+    })
 }
 
 fn detection_text(row: Option<&DetectedBug>) -> String {
-    let Some(row) = row else { return "NOT FOUND by any check".to_owned() };
-    let alone = if row.uniqueness == Uniqueness::Unique { ", and it is the only check that can" } else { "" };
+    let Some(row) = row else {
+        return "NOT FOUND by any check".to_owned();
+    };
+    let alone = if row.uniqueness == Uniqueness::Unique {
+        ", and it is the only check that can"
+    } else {
+        ""
+    };
     let random = row.first_random_seed.as_ref().map_or_else(
         || "no random run shows it".to_owned(),
-        |(seed, invariant)| format!("the first random run that shows it has seed {seed} ({invariant})"),
+        |(seed, invariant)| {
+            format!("the first random run that shows it has seed {seed} ({invariant})")
+        },
     );
-    format!("check {} finds it in {}{alone}; {random}", row.invariant, witness_text(&row.reproducer))
+    format!(
+        "check {} finds it in {}{alone}; {random}",
+        row.invariant,
+        witness_text(&row.reproducer)
+    )
 }
 
 fn witness_text(witness: &Reproducer) -> String {
@@ -171,29 +244,53 @@ fn read_scenarios(folder: &Path) -> anyhow::Result<Scenarios> {
     let mut found = Scenarios::new();
     let mut folders = vec![folder.to_path_buf()];
     while let Some(next) = folders.pop() {
-        for entry in std::fs::read_dir(&next).with_context(|| format!("cannot read {}", next.display()))? {
+        for entry in
+            std::fs::read_dir(&next).with_context(|| format!("cannot read {}", next.display()))?
+        {
             let path = entry?.path();
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "scn") {
-                let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-                let name = path.strip_prefix(folder).unwrap_or(&path).to_string_lossy().into_owned();
+                let text = std::fs::read_to_string(&path)
+                    .with_context(|| format!("cannot read {}", path.display()))?;
+                let name = path
+                    .strip_prefix(folder)
+                    .unwrap_or(&path)
+                    .to_string_lossy()
+                    .into_owned();
                 found.insert(name, text);
             }
         }
     }
-    anyhow::ensure!(!found.is_empty(), "{} contains no scenarios (*.scn)", folder.display());
+    anyhow::ensure!(
+        !found.is_empty(),
+        "{} contains no scenarios (*.scn)",
+        folder.display()
+    );
     Ok(found)
 }
 
-fn print_random_timeline(plan: &RandomWorld, output: OutputFormat, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
+fn print_random_timeline(
+    plan: &RandomWorld,
+    output: OutputFormat,
+    to: &mut dyn Write,
+) -> anyhow::Result<ExitStatus> {
     if output == OutputFormat::Json {
-        let what = "--timeline prints a scenario, not JSON: remove --timeline or `-o json`".to_owned();
-        return Err(CommandError { status: ExitStatus::Usage, message: what }.into());
+        let what =
+            "--timeline prints a scenario, not JSON: remove --timeline or `-o json`".to_owned();
+        return Err(CommandError {
+            status: ExitStatus::Usage,
+            message: what,
+        }
+        .into());
     }
     let played = replay(&plan.full_scenario())?;
     write!(to, "{}", played.text)?;
-    Ok(if played.failures.is_empty() { ExitStatus::Yes } else { ExitStatus::No })
+    Ok(if played.failures.is_empty() {
+        ExitStatus::Yes
+    } else {
+        ExitStatus::No
+    })
 }
 
 fn run_random(
@@ -204,7 +301,10 @@ fn run_random(
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     for seed in (0..seeds).map(|more| plan.seed.wrapping_add(more)) {
-        let plan = RandomWorld { seed, ..plan.clone() };
+        let plan = RandomWorld {
+            seed,
+            ..plan.clone()
+        };
         let episodes = plan.episodes();
         let began = clock::now();
         let took = || clock::now().saturating_duration_since(began);
@@ -213,9 +313,13 @@ fn run_random(
             let passed = now.as_secs() / SECONDS_PER_HOUR;
             if hours < passed && now < plan.span {
                 hours = passed;
-                let [whole, took] = [plan.span, Duration::from_secs(took().as_secs())].map(humantime::format_duration);
+                let [whole, took] = [plan.span, Duration::from_secs(took().as_secs())]
+                    .map(humantime::format_duration);
                 // Progress is not important enough to stop the run if standard error is closed.
-                let _ = writeln!(std::io::stderr(), "seed {seed}: {passed}h of {whole} simulated in {took}");
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "seed {seed}: {passed}h of {whole} simulated in {took}"
+                );
             }
         });
         let took = took();
@@ -232,15 +336,20 @@ fn run_random(
         if let Some(violation) = ran.violation {
             if output == OutputFormat::Table {
                 // Shortening the schedule can take long. Show the failure before it.
-                writeln!(to, "Looking for the shortest schedule that shows this failure.")?;
+                writeln!(
+                    to,
+                    "Looking for the shortest schedule that shows this failure."
+                )?;
                 to.flush()?;
             }
             let shrunk = shrink(&plan, episodes, violation);
             let text = plan.failing_scenario(&shrunk.episodes, &shrunk.violation);
-            let recorded = replay(&text).map_or_else(|_| text_of("unreadable", &[]), |played| played.text);
+            let recorded =
+                replay(&text).map_or_else(|_| text_of("unreadable", &[]), |played| played.text);
             match save {
                 Some(file) => {
-                    std::fs::write(file, recorded).with_context(|| format!("cannot write {}", file.display()))?;
+                    std::fs::write(file, recorded)
+                        .with_context(|| format!("cannot write {}", file.display()))?;
                 }
                 None if output == OutputFormat::Table => write!(to, "\n{recorded}\n")?,
                 None => {}
@@ -261,24 +370,35 @@ fn run_random(
 
 fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<()> {
     let list = |sums: &BTreeMap<String, u64>| {
-        sums.iter().map(|(what, count)| format!("{what} {count}")).collect::<Vec<_>>().join(", ")
+        sums.iter()
+            .map(|(what, count)| format!("{what} {count}"))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     writeln!(to, "injected faults: {}", list(&ran.faults))?;
     writeln!(to, "audit records: {}", list(&ran.records))?;
-    let found = detection_counts(ran).map(|(what, count)| format!("{what} {count}")).join(", ");
+    let found = detection_counts(ran)
+        .map(|(what, count)| format!("{what} {count}"))
+        .join(", ");
     writeln!(to, "detected faults: {found}")?;
-    writeln!(to, "failovers that cost replicas in a race: {}", ran.statistics.unavoidable_losses)?;
+    writeln!(
+        to,
+        "failovers that cost replicas in a race: {}",
+        ran.statistics.unavoidable_losses
+    )?;
     if let Some(comparison) = &ran.comparison {
         writeln!(
             to,
-            "compared with Kafka alone: {}; all partitions together refused writes for {:.1?} instead of {:.1?}",
+            "compared with Kafka alone: {}; all partitions together refused writes for {:.1?} \
+             instead of {:.1?}",
             comparison.verdict, comparison.refused_with_tanist, comparison.refused_with_kafka_alone
         )?;
     }
     let steps = ran.statistics.node_steps;
     writeln!(
         to,
-        "{} simulated seconds with {steps} steps in {:.1?} ({} steps per second, {} times real time)",
+        "{} simulated seconds with {steps} steps in {:.1?} ({} steps per second, {} times real \
+         time)",
         ran.span.as_secs(),
         took,
         per_second(steps, took),
@@ -288,10 +408,16 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
     Ok(())
 }
 
-/// Counts faults that Tanist detected in time, late or not at all, and findings about healthy brokers.
+/// Counts faults that Tanist detected in time, late or not at all, and findings about healthy
+/// brokers.
 fn detection_counts(ran: &RandomRun) -> [(&'static str, u64); 4] {
     let found = ran.detection;
-    [("right", found.in_time), ("late", found.late), ("missed", found.missed), ("wrong", found.false_alarms)]
+    [
+        ("right", found.in_time),
+        ("late", found.late),
+        ("missed", found.missed),
+        ("wrong", found.false_alarms),
+    ]
 }
 
 fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<()> {
@@ -337,8 +463,17 @@ mod tests {
         let played = "run 1s\n----\n one\n";
         assert_eq!(first_difference("run 1s\n", played), None);
         assert_eq!(first_difference(played, played), None);
-        assert_eq!(first_difference("run 1s\n----\n two\n", played), Some((3, " one")));
-        assert_eq!(first_difference("run 1s\n----\n", played), Some((3, " one")));
-        assert_eq!(first_difference("run 1s\n----\n one\n two\n", played), Some((4, "")));
+        assert_eq!(
+            first_difference("run 1s\n----\n two\n", played),
+            Some((3, " one"))
+        );
+        assert_eq!(
+            first_difference("run 1s\n----\n", played),
+            Some((3, " one"))
+        );
+        assert_eq!(
+            first_difference("run 1s\n----\n one\n two\n", played),
+            Some((4, ""))
+        );
     }
 }

@@ -16,7 +16,14 @@ pub(super) async fn run_test(
     let results = test(&settings.alerts, level).await;
     if results.is_empty() {
         let message = "no receiver is set up: set alerts.alertmanager.urls, for example".to_owned();
-        return Err(CommandError { status: ExitStatus::Usage, message }.into());
+        return Err(CommandError {
+            status: ExitStatus::Usage,
+            message,
+        }
+        .into());
     }
-    OutputStyle::for_stdout(output).print(&OperatorResponse::AlertsTested(results), &mut std::io::stdout())
+    OutputStyle::for_stdout(output).print(
+        &OperatorResponse::AlertsTested(results),
+        &mut std::io::stdout(),
+    )
 }

@@ -1,4 +1,5 @@
-//! A single node in a temporary folder: for `tanist watch`, a first look at a cluster, and for one question about it.
+//! A single node in a temporary folder: for `tanist watch`, a first look at a cluster, and for one
+//! question about it.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Write};
@@ -43,21 +44,36 @@ use tanist_text::render::formatting::shell_word;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A node for one question reads the sizes of the logs this often, so that it soon knows how fast they grow.
+/// A node for one question reads the sizes of the logs this often, so that it soon knows how fast
+/// they grow.
 const FIRST_READINGS_INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_READINGS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs until Ctrl+C.
-pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+pub(super) async fn run(
+    arguments: WatchClusterArguments,
+    output: OutputFormat,
+) -> anyhow::Result<ExitStatus> {
     logging::start(output, LevelFilter::WARN);
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
     let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
     let named = Arc::new(named_cluster(&arguments)?);
     let (mut settings, folder) = single_node_settings(&named)?;
-    let first_host = settings.kafka.bootstrap_servers.first().map(|server| server.host.clone());
-    settings.alerts.cluster = named.kafka_ui.as_ref().and_then(KafkaUi::name).or(first_host).unwrap_or_default();
+    let first_host = settings
+        .kafka
+        .bootstrap_servers
+        .first()
+        .map(|server| server.host.clone());
+    settings.alerts.cluster = named
+        .kafka_ui
+        .as_ref()
+        .and_then(KafkaUi::name)
+        .or(first_host)
+        .unwrap_or_default();
 
-    let port = arguments.port.or(named.kafka_ui.as_ref().map(KafkaUi::port));
+    let port = arguments
+        .port
+        .or(named.kafka_ui.as_ref().map(KafkaUi::port));
     let listen = SocketAddr::new(arguments.bind, port.unwrap_or(settings.http.listen.port()));
     let http = HttpServer::bind(listen)
         .await
@@ -75,10 +91,21 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     announce(&settings, &token, &folder.0, output)?;
     // `tanist doctor` does not read the variables of kafka-ui.
     let has_login = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
-    let file = arguments.command_config.or_else(|| has_login.then(|| "client.properties".into()));
-    let login = file.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
-    let arguments = format!("--bootstrap-server {}{}", shell_word(&named.servers), login.unwrap_or_default());
-    let watching = Watching { token: StartToken::of(&token), arguments, reword: named.reword() };
+    let file = arguments
+        .command_config
+        .or_else(|| has_login.then(|| "client.properties".into()));
+    let login =
+        file.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
+    let arguments = format!(
+        "--bootstrap-server {}{}",
+        shell_word(&named.servers),
+        login.unwrap_or_default()
+    );
+    let watching = Watching {
+        token: StartToken::of(&token),
+        arguments,
+        reword: named.reword(),
+    };
     tokio::select! {
         stopped = run_node(&settings, cluster, http, Some(watching), PollIntervals::default()) => exit_status(stopped?),
         _ = terminal_closed.recv() => Ok(ExitStatus::Yes),
@@ -90,7 +117,8 @@ fn single_node_settings(named: &NamedCluster) -> anyhow::Result<(Settings, Tempo
     let (mut settings, folder) = named.settings()?;
     settings.peers.clear();
     settings.policy.mode = Mode::Observe;
-    (settings.node.data_dir, settings.api.socket) = (folder.0.join("data"), folder.0.join("socket"));
+    (settings.node.data_dir, settings.api.socket) =
+        (folder.0.join("data"), folder.0.join("socket"));
     settings.http.read_without_login = false;
     Ok((settings, folder))
 }
@@ -105,22 +133,44 @@ pub(super) async fn ask_own_node(
 ) -> anyhow::Result<ExitStatus> {
     // Ctrl+C must not leave the folder with the secrets behind.
     let stopped = stop_signal()?;
-    let named = Arc::new(NamedCluster::from_arguments(servers.to_owned(), properties)?);
+    let named = Arc::new(NamedCluster::from_arguments(
+        servers.to_owned(),
+        properties,
+    )?);
     let (settings, _folder) = single_node_settings(&named)?;
     let answered = async {
         let connected = checkup::connect(&KafkaAccess::from_settings(&settings)).await;
-        let cluster = ClusterId(connected.map_err(|error| named.reworded(&error))?.1.cluster_id);
+        let cluster = ClusterId(
+            connected
+                .map_err(|error| named.reworded(&error))?
+                .1
+                .cluster_id,
+        );
         init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
-        let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on a local port")?;
-        // No person gets this token, so other users of the machine cannot read the cluster through the port.
+        let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into())
+            .await
+            .context("cannot listen on a local port")?;
+        // No person gets this token, so other users of the machine cannot read the cluster through
+        // the port.
         let token = StartToken::of(&create_token().context("the system has no random numbers")?);
-        let watching = Watching { token, arguments: String::new(), reword: named.reword() };
-        let intervals = PollIntervals { background: FIRST_READINGS_INTERVAL, ..PollIntervals::default() };
-        let mut node =
-            ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls: None, others: Vec::new() };
+        let watching = Watching {
+            token,
+            arguments: String::new(),
+            reword: named.reword(),
+        };
+        let intervals = PollIntervals {
+            background: FIRST_READINGS_INTERVAL,
+            ..PollIntervals::default()
+        };
+        let mut node = ApiEndpoint {
+            address: ApiAddress::Unix(settings.api.socket.clone()),
+            tls: None,
+            others: Vec::new(),
+        };
         let asked = async {
             // A broker that is down never gives readings. The answer says what is missing.
-            let _ = tokio::time::timeout(FIRST_READINGS_TIMEOUT, await_first_readings(&mut node)).await;
+            let _ =
+                tokio::time::timeout(FIRST_READINGS_TIMEOUT, await_first_readings(&mut node)).await;
             run_query(query, node, style, out).await
         };
         tokio::select! {
@@ -135,9 +185,11 @@ pub(super) async fn ask_own_node(
     }
 }
 
-/// Waits until the node knows the traffic of each broker. That takes two readings, and it has all other facts by then.
+/// Waits until the node knows the traffic of each broker. That takes two readings, and it has all
+/// other facts by then.
 async fn await_first_readings(node: &mut ApiEndpoint) {
-    let is_known = |broker: &BrokerReplicasView| broker.bytes_in_per_s.is_some() || broker.unreachable;
+    let is_known =
+        |broker: &BrokerReplicasView| broker.bytes_in_per_s.is_some() || broker.unreachable;
     let mut ticks = tokio::time::interval(FIRST_READINGS_INTERVAL / 10);
     while !matches!(node.ask(&RequestBody::Brokers).await, Ok(OperatorResponse::Brokers(view)) if view.brokers.iter().all(is_known))
     {
@@ -145,13 +197,18 @@ async fn await_first_readings(node: &mut ApiEndpoint) {
     }
 }
 
-/// Returns the ID of the cluster. A compose file starts Kafka and Tanist together, so Tanist then waits for a broker.
-async fn find_cluster(kafka: &KafkaAccess, named: &NamedCluster) -> Result<ClusterId, CommandError> {
+/// Returns the ID of the cluster. A compose file starts Kafka and Tanist together, so Tanist then
+/// waits for a broker.
+async fn find_cluster(
+    kafka: &KafkaAccess,
+    named: &NamedCluster,
+) -> Result<ClusterId, CommandError> {
     let mut told = String::new();
     loop {
         let error = match checkup::try_connect(kafka).await {
             Ok((_, cluster)) => return Ok(ClusterId(cluster.cluster_id)),
-            // The node says it on the page and in its log, and goes on when somebody has corrected it.
+            // The node says it on the page and in its log, and goes on when somebody has corrected
+            // it.
             Err(ConnectError::WrongAddress { cluster, .. }) => return Ok(cluster),
             Err(error) => named.reworded(&CommandError::from(error).into()),
         };
@@ -167,31 +224,43 @@ async fn find_cluster(kafka: &KafkaAccess, named: &NamedCluster) -> Result<Clust
 }
 
 fn named_cluster(arguments: &WatchClusterArguments) -> Result<NamedCluster, CommandError> {
-    let variables =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let kafka_ui = KafkaUi::new(variables.collect());
     if let Some(servers) = arguments.bootstrap_server.clone() {
         if kafka_ui.is_some() {
             tracing::warn!(
-                "Tanist does not use the variables of kafka-ui, because --bootstrap-server names the cluster"
+                "Tanist does not use the variables of kafka-ui, because --bootstrap-server names \
+                 the cluster"
             );
         }
         return NamedCluster::from_arguments(servers, arguments.command_config.as_deref());
     }
-    kafka_ui.map(NamedCluster::from_kafka_ui).ok_or_else(|| CommandError {
-        status: ExitStatus::Usage,
-        message: format!(
-            "name the Kafka cluster: add --bootstrap-server HOST:PORT, or set {}",
-            kafka_ui::BOOTSTRAP_SERVERS
-        ),
-    })
+    kafka_ui
+        .map(NamedCluster::from_kafka_ui)
+        .ok_or_else(|| CommandError {
+            status: ExitStatus::Usage,
+            message: format!(
+                "name the Kafka cluster: add --bootstrap-server HOST:PORT, or set {}",
+                kafka_ui::BOOTSTRAP_SERVERS
+            ),
+        })
 }
 
 /// Prints the address of the page, and opens it.
-fn announce(settings: &Settings, token: &str, folder: &Path, output: OutputFormat) -> std::io::Result<()> {
+fn announce(
+    settings: &Settings,
+    token: &str,
+    folder: &Path,
+    output: OutputFormat,
+) -> std::io::Result<()> {
     let listen = settings.http.listen;
     let is_here = listen.ip().is_unspecified() || listen.ip() == Ipv4Addr::LOCALHOST;
-    let host = if is_here { format!("localhost:{}", listen.port()) } else { listen.to_string() };
+    let host = if is_here {
+        format!("localhost:{}", listen.port())
+    } else {
+        listen.to_string()
+    };
     let address = format!("http://{host}/sign-in?token={token}");
     let server = format!("unix:{}", settings.api.socket.display());
     let text = match output {
@@ -202,17 +271,26 @@ fn announce(settings: &Settings, token: &str, folder: &Path, output: OutputForma
             render::escape(&settings.alerts.cluster),
             shell_word(&server)
         ),
-        OutputFormat::Json => {
-            render::json::line("watching", serde_json::json!({ "address": address, "token": token, "server": server }))
-        }
+        OutputFormat::Json => render::json::line(
+            "watching",
+            serde_json::json!({ "address": address, "token": token, "server": server }),
+        ),
     };
     let mut stdout = std::io::stdout();
     stdout.write_all(text.as_bytes())?;
     if stdout.is_terminal() {
-        // Other users see the arguments of the browser with `ps`, so it gets a file that leads to the address.
+        // Other users see the arguments of the browser with `ps`, so it gets a file that leads to
+        // the address.
         let redirect = folder.join("open.html");
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&redirect)?;
-        writeln!(file, "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0;url={address}\">")?;
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&redirect)?;
+        writeln!(
+            file,
+            "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0;url={address}\">"
+        )?;
         open_browser(&redirect.to_string_lossy());
     }
     stdout.flush()
@@ -225,16 +303,30 @@ mod tests {
 
     #[tokio::test]
     async fn cluster_in_zookeeper_mode_is_refused() {
-        let broker = FakeBroker::start(async |mut peer: crate::adapters::kafka::wire::fake_broker::Peer| {
-            let request = peer.request().await.unwrap();
-            // No error, and only the request LeaderAndIsr in the versions 0 to 7.
-            peer.answer(request.correlation, &[0, 0, 2, 0, 4, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0]).await;
-            peer.hang().await;
-        })
+        let broker = FakeBroker::start(
+            async |mut peer: crate::adapters::kafka::wire::fake_broker::Peer| {
+                let request = peer.request().await.unwrap();
+                // No error, and only the request LeaderAndIsr in the versions 0 to 7.
+                peer.answer(
+                    request.correlation,
+                    &[0, 0, 2, 0, 4, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0],
+                )
+                .await;
+                peer.hang().await;
+            },
+        )
         .await;
-        let (settings, _folder) =
-            NamedCluster::from_arguments(broker.endpoint.to_string(), None).unwrap().settings().unwrap();
-        let refusal = checkup::connect(&KafkaAccess::from_settings(&settings)).await.map(drop).unwrap_err();
-        assert!(refusal.to_string().contains("runs in ZooKeeper mode"), "{refusal}");
+        let (settings, _folder) = NamedCluster::from_arguments(broker.endpoint.to_string(), None)
+            .unwrap()
+            .settings()
+            .unwrap();
+        let refusal = checkup::connect(&KafkaAccess::from_settings(&settings))
+            .await
+            .map(drop)
+            .unwrap_err();
+        assert!(
+            refusal.to_string().contains("runs in ZooKeeper mode"),
+            "{refusal}"
+        );
     }
 }

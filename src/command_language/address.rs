@@ -20,8 +20,8 @@ pub struct ApiAddressError(String);
 pub enum AskError {
     /// No connection, so the request was not sent.
     #[error(
-        "cannot reach a node at {address} ({why}): check that `tanist run` is running there, or choose another node \
-         with --config FILE or --server ADDRESS"
+        "cannot reach a node at {address} ({why}): check that `tanist run` is running there, or \
+         choose another node with --config FILE or --server ADDRESS"
     )]
     Unreachable { address: ApiAddress, why: String },
     /// The request was sent, but no answer came. The node may have carried it out.
@@ -29,14 +29,24 @@ pub enum AskError {
         "the node at {address} did not answer ({why}): {}",
         if *only_reads { "try again, or ask another node" } else { "it may have carried out the request, so check `tanist status` first" }
     )]
-    Unanswered { address: ApiAddress, why: String, only_reads: bool },
+    Unanswered {
+        address: ApiAddress,
+        why: String,
+        only_reads: bool,
+    },
     /// The node rejected the request without carrying it out.
     #[error("the node at {address} rejected the request: {why}")]
     Refused { address: ApiAddress, why: String },
-    #[error("cannot read the answer of the node at {address} ({why}): use the same version of tanist as the node")]
+    #[error(
+        "cannot read the answer of the node at {address} ({why}): use the same version of tanist \
+         as the node"
+    )]
     Unreadable { address: ApiAddress, why: String },
     #[error("cannot set up TLS for the connection to {address}")]
-    Tls { address: ApiAddress, source: TlsError },
+    Tls {
+        address: ApiAddress,
+        source: TlsError,
+    },
 }
 
 impl FromStr for ApiAddress {
@@ -45,11 +55,16 @@ impl FromStr for ApiAddress {
     fn from_str(text: &str) -> Result<Self, ApiAddressError> {
         let invalid = || ApiAddressError(text.to_owned());
         if let Some(path) = text.strip_prefix("unix:") {
-            return if path.is_empty() { Err(invalid()) } else { Ok(Self::Unix(path.into())) };
+            return if path.is_empty() {
+                Err(invalid())
+            } else {
+                Ok(Self::Unix(path.into()))
+            };
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
-        let is_host_char =
-            |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_' | '[' | ']' | ':');
+        let is_host_char = |letter: char| {
+            letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_' | '[' | ']' | ':')
+        };
         let port = port.parse::<u16>().map_err(|_| invalid())?;
         if host.is_empty() || port == 0 || !host.chars().all(is_host_char) {
             return Err(invalid());

@@ -1,4 +1,5 @@
-//! The command line: clap parses the arguments, and [`Command`] says what they mean. The module `cli` runs the command.
+//! The command line: clap parses the arguments, and [`Command`] says what they mean. The module
+//! `cli` runs the command.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -27,8 +28,12 @@ use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::dry_run::{Replay, WhatIf};
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
-use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::question::{
+    Detail, Moment, NamedPartition, QuestionError, WhyQuestion,
+};
+use tanist_model::operator::replication::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
 use tanist_text::actions::{LISTED_PARTITIONS, LISTED_RECORDS};
@@ -85,8 +90,9 @@ struct CommonArguments {
 enum CommandArguments {
     /// Open the web page for a Kafka cluster: read-only, and without any settings
     ///
-    /// It needs only the right Describe, and writes only into a temporary folder. Without --bootstrap-server, it reads the
-    /// variables of kafka-ui, such as KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS.
+    /// It needs only the right Describe, and writes only into a temporary folder. Without
+    /// --bootstrap-server, it reads the variables of kafka-ui, such as
+    /// KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS.
     Watch(WatchClusterArguments),
     /// Run the node that is described in --config FILE
     Run,
@@ -109,24 +115,28 @@ enum CommandArguments {
     },
     /// Check whether a broker may be restarted now (exit status 0 means yes)
     ///
-    /// The answer is no while another broker is down or still catches up, while another one may hang, and if partitions
-    /// would stop. Do not restart the broker after any other exit status than 0.
+    /// The answer is no while another broker is down or still catches up, while another one may
+    /// hang, and if partitions would stop. Do not restart the broker after any other exit status
+    /// than 0.
     RestartCheck {
         /// The broker to restart, for example b3
         broker: BrokerId,
         /// Wait up to this long for a yes, for example 10m
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "0s")]
         wait: Duration,
-        /// Accept that partitions stop which need all their replicas, such as topics with one replica
+        /// Accept that partitions stop which need all their replicas, such as topics with one
+        /// replica
         #[arg(long)]
         accept_interruption: bool,
     },
     /// Restart brokers and controllers one after the other, with a command of yours
     ///
-    /// For example: tanist restart --all --command 'ssh kafka-{broker} sudo systemctl restart kafka'
+    /// For example: tanist restart --all --command 'ssh kafka-{broker} sudo systemctl restart
+    /// kafka'
     ///
-    /// Tanist moves the leaders away first, and goes on only when all replicas are in sync. It stops at the first surprise.
-    /// The command runs here, with your rights. The nodes never see it.
+    /// Tanist moves the leaders away first, and goes on only when all replicas are in sync. It
+    /// stops at the first surprise. The command runs here, with your rights. The nodes never see
+    /// it.
     Restart(RestartArguments),
     /// Approve a plan or a change, so that it can run
     Approve {
@@ -149,8 +159,9 @@ enum CommandArguments {
     Audit(AuditArguments),
     /// Check what Tanist can do on your cluster, and how long clients would wait after a failure
     ///
-    /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with --bootstrap-server, or use the
-    /// settings of a node (--config FILE). If these name a language model, it gets an exam of 17 questions.
+    /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with
+    /// --bootstrap-server, or use the settings of a node (--config FILE). If these name a language
+    /// model, it gets an exam of 17 questions.
     Doctor {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -160,15 +171,17 @@ enum CommandArguments {
     },
     /// Explain a decision: name a partition, a broker, an incident or a time
     Why {
-        /// An incident (`inc-17`), a broker (`b2`), a partition (`orders-7`), a time in UTC (`03:12`), a partition at a time
-        /// (`orders-7 5 min ago`), or `not b3 orders-7`: why b3 does not lead orders-7
+        /// An incident (`inc-17`), a broker (`b2`), a partition (`orders-7`), a time in UTC
+        /// (`03:12`), a partition at a time (`orders-7 5 min ago`), or `not b3 orders-7`: why b3
+        /// does not lead orders-7
         #[arg(required = true, value_name = "QUESTION")]
         question: Vec<String>,
         /// Also show votes, steps, scores and records
         #[arg(long)]
         details: bool,
     },
-    /// Ask a question or request a change in plain English, for example: tanist ask "can I restart broker 2?"
+    /// Ask a question or request a change in plain English, for example: tanist ask "can I restart
+    /// broker 2?"
     ///
     /// A request becomes a plan, as with `tanist change`. Tanist repeats it in fixed words.
     Ask {
@@ -180,14 +193,16 @@ enum CommandArguments {
     Chat,
     /// Let an AI assistant, such as Claude Code, ask questions and suggest changes (MCP)
     ///
-    /// The assistant starts this command itself. A change that it suggests waits until a person approves it.
+    /// The assistant starts this command itself. A change that it suggests waits until a person
+    /// approves it.
     Mcp,
     /// Show what would hurt next, the worst first, and how to prevent it
     Risks,
-    /// Try a failure of brokers or racks in a dry run on your cluster: what stops, who leads then, and how long clients wait
+    /// Try a failure of brokers or racks in a dry run on your cluster: what stops, who leads then,
+    /// and how long clients wait
     ///
-    /// It runs Tanist's real detection, scoring and guard on the cluster as it is now, and changes nothing. Exit status 1 means
-    /// that partitions would stop, or that this is not known.
+    /// It runs Tanist's real detection, scoring and guard on the cluster as it is now, and changes
+    /// nothing. Exit status 1 means that partitions would stop, or that this is not known.
     #[command(name = "whatif")]
     WhatIf(WhatIfArguments),
     /// Save the cluster as Tanist sees it, for `tanist whatif --snapshot FILE`
@@ -199,11 +214,13 @@ enum CommandArguments {
         /// Forecast for this many times the present traffic
         #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
         times: u32,
-        /// Add a new topic that receives this much per second, for example 50MB (three replicas, kept for 7 days)
+        /// Add a new topic that receives this much per second, for example 50MB (three replicas,
+        /// kept for 7 days)
         #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
         new_topic: u64,
     },
-    /// Show what has changed in the cluster: brokers, leaders, in-sync replicas, topics and settings
+    /// Show what has changed in the cluster: brokers, leaders, in-sync replicas, topics and
+    /// settings
     Events {
         /// Go back this far, for example 30m, 2d or 02:44 (UTC)
         #[arg(long, value_name = "TIME", default_value = "1h")]
@@ -217,7 +234,8 @@ enum CommandArguments {
         /// Show only changes of this broker
         #[arg(long)]
         broker: Option<BrokerId>,
-        /// Show who led the partition at this time (UTC), for example 03:12, 2026-11-22T03:12 or "5 min ago"
+        /// Show who led the partition at this time (UTC), for example 03:12, 2026-11-22T03:12 or
+        /// "5 min ago"
         #[arg(long, value_name = "TIME", requires = "partition", conflicts_with_all = ["since", "topic", "broker"])]
         at: Option<Moment>,
     },
@@ -249,7 +267,9 @@ enum CommandArguments {
     },
     /// Stop all automatic changes
     #[command(
-        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist change pause` first. If Tanist has no majority, create a file named PAUSE in the data directory of any node instead."
+        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist change \
+             pause` first. If Tanist has no majority, create a file named PAUSE in the data \
+             directory of any node instead."
     )]
     Pause {
         /// Tell your colleagues why
@@ -298,10 +318,15 @@ pub(super) struct ClusterArguments {
 }
 
 impl ClusterArguments {
-    /// Sends the query to a node of its own if the arguments name a cluster, and otherwise to `target`.
+    /// Sends the query to a node of its own if the arguments name a cluster, and otherwise to
+    /// `target`.
     pub(super) fn ask(self, query: Query, target: Target) -> Command {
         match self.bootstrap_server {
-            Some(servers) => Command::AskOwnNode { query, servers, properties: self.command_config },
+            Some(servers) => Command::AskOwnNode {
+                query,
+                servers,
+                properties: self.command_config,
+            },
             None => Command::Ask { query, target },
         }
     }
@@ -317,7 +342,12 @@ pub struct WatchClusterArguments {
     #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
     pub command_config: Option<PathBuf>,
     /// Accept visitors at this address of the machine; 0.0.0.0 means all of them
-    #[arg(long, value_name = "IP", env = "TANIST_WATCH_BIND", default_value = "127.0.0.1")]
+    #[arg(
+        long,
+        value_name = "IP",
+        env = "TANIST_WATCH_BIND",
+        default_value = "127.0.0.1"
+    )]
     pub bind: IpAddr,
     /// Port of the page [default: 7403; with the variables of kafka-ui, its port]
     #[arg(long)]
@@ -348,9 +378,16 @@ impl PeopleArguments {
     fn into_query(self) -> Query {
         match self {
             Self::List => Query::Single(RequestBody::People),
-            Self::Role { name: PersonName(person), role } => Query::Single(role_request(person, role)),
-            Self::Token { name: PersonName(person) } => Query::NewToken(person),
-            Self::Revoke { name: PersonName(person) } => Query::Single(token_request(person, None)),
+            Self::Role {
+                name: PersonName(person),
+                role,
+            } => Query::Single(role_request(person, role)),
+            Self::Token {
+                name: PersonName(person),
+            } => Query::NewToken(person),
+            Self::Revoke {
+                name: PersonName(person),
+            } => Query::Single(token_request(person, None)),
         }
     }
 }
@@ -424,10 +461,14 @@ impl FromStr for ApprovalId {
     fn from_str(text: &str) -> Result<Self, String> {
         let (plan, change) = (text.parse().map(Self::Plan), text.parse().map(Self::Change));
         // One of 280 plan IDs has no letter. No change has a number of twelve digits.
-        let id = if text.len() < 12 { change.or(plan) } else { plan.or(change) };
+        let id = if text.len() < 12 {
+            change.or(plan)
+        } else {
+            plan.or(change)
+        };
         id.map_err(|_| {
-            "expected the ID of a plan or of a change, such as 50a4345521fd or chg-31: `tanist plan list` and `tanist \
-             change list` show them"
+            "expected the ID of a plan or of a change, such as 50a4345521fd or chg-31: `tanist \
+             plan list` and `tanist change list` show them"
                 .to_owned()
         })
     }
@@ -491,13 +532,17 @@ enum MaintenanceArguments {
 
 /// Incidents and changes share their numbers.
 pub(crate) fn incident_or_change(text: &str) -> Result<IncidentId, IdError> {
-    text.parse().or_else(|error| text.parse().map(|ChangeId(id)| id).map_err(|_| error))
+    text.parse()
+        .or_else(|error| text.parse().map(|ChangeId(id)| id).map_err(|_| error))
 }
 
 fn maintenance_time(text: &str) -> Result<Duration, String> {
-    let time = humantime::parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
+    let time =
+        humantime::parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
     let is_valid = (Duration::from_secs(60)..=MAINTENANCE_MAX).contains(&time);
-    is_valid.then_some(time).ok_or_else(|| "must be from 1m to 30d".to_owned())
+    is_valid
+        .then_some(time)
+        .ok_or_else(|| "must be from 1m to 30d".to_owned())
 }
 
 #[derive(Debug, Subcommand)]
@@ -545,9 +590,15 @@ enum NodeArguments {
     /// Create the certificates with which the nodes recognise each other, or renew them
     Certificates {
         /// The machines of nodes 1, 2 and 3, for example tanist-1,tanist-2,tanist-3
-        #[arg(long = "for", value_name = "HOST,HOST,HOST", required = true, value_delimiter = ',')]
+        #[arg(
+            long = "for",
+            value_name = "HOST,HOST,HOST",
+            required = true,
+            value_delimiter = ','
+        )]
         hosts: Vec<String>,
-        /// The folder for the files. If it has an authority already, that one signs the new certificates
+        /// The folder for the files. If it has an authority already, that one signs the new
+        /// certificates
         #[arg(long, value_name = "FOLDER", default_value = "tanist-certificates")]
         folder: PathBuf,
     },
@@ -568,8 +619,13 @@ pub enum Command {
     CheckConfig(PathBuf),
     /// Print the settings of a file, or the defaults.
     PrintConfig(Option<PathBuf>),
-    /// Convert the client.properties of a Kafka client. `secrets` is the folder for passwords, certificates and keys.
-    ImportConfig { file: PathBuf, secrets: PathBuf, existing: ExistingFiles },
+    /// Convert the client.properties of a Kafka client. `secrets` is the folder for passwords,
+    /// certificates and keys.
+    ImportConfig {
+        file: PathBuf,
+        secrets: PathBuf,
+        existing: ExistingFiles,
+    },
     /// Send a sample to each receiver of alerts.
     TestAlerts { config: PathBuf, level: AlertLevel },
     /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
@@ -584,8 +640,13 @@ pub enum Command {
     Simulate(Simulation),
     /// Send a request to a node.
     Ask { query: Query, target: Target },
-    /// Start a node for these brokers, send it a request, and end it. `properties` is the file of a Kafka client.
-    AskOwnNode { query: Query, servers: String, properties: Option<PathBuf> },
+    /// Start a node for these brokers, send it a request, and end it. `properties` is the file of a
+    /// Kafka client.
+    AskOwnNode {
+        query: Query,
+        servers: String,
+        properties: Option<PathBuf>,
+    },
     /// Try a failure on the snapshot in this file.
     WhatIfInFile { file: PathBuf, question: WhatIf },
     /// Replay decisions from this export of the audit log.
@@ -604,7 +665,10 @@ pub enum KafkaSource {
     /// The settings file of a node.
     Settings(PathBuf),
     /// `properties` is the file of a Kafka client.
-    Servers { servers: String, properties: Option<PathBuf> },
+    Servers {
+        servers: String,
+        properties: Option<PathBuf>,
+    },
 }
 
 /// A request to a node.
@@ -622,7 +686,8 @@ pub enum Query {
     RestartCheck { check: RestartCheck, wait: Duration },
     /// Run the commands of a rolling restart. Only the command line does this.
     Restart(RestartCall),
-    /// Print the new replicas of the change or preview that this command shows, for `kafka-reassign-partitions`.
+    /// Print the new replicas of the change or preview that this command shows, for
+    /// `kafka-reassign-partitions`.
     Reassignment(ChangeCommand),
     /// Answer a sentence.
     Ask(Sentence),
@@ -660,7 +725,8 @@ pub enum ListAmount {
     All,
 }
 
-/// The node that receives a request: the address, else the node with these settings, else the default socket.
+/// The node that receives a request: the address, else the node with these settings, else the
+/// default socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     pub server: Option<ApiAddress>,
@@ -674,7 +740,10 @@ pub struct Target {
 pub enum UsageError {
     #[error("`tanist {0}` needs the settings of the node: add --config FILE")]
     NoConfig(&'static str),
-    #[error("name the Kafka cluster: add --bootstrap-server HOST:PORT, or --config FILE with the settings of a node")]
+    #[error(
+        "name the Kafka cluster: add --bootstrap-server HOST:PORT, or --config FILE with the \
+         settings of a node"
+    )]
     NoCluster,
     /// The question of `tanist why` is not clear.
     #[error(transparent)]
@@ -691,10 +760,24 @@ impl Arguments {
 
     /// Returns what the command line means.
     pub fn into_command(self) -> Result<Command, UsageError> {
-        let CommonArguments { config, server, tls_cert, tls_key, tls_ca, output: _ } = self.common;
-        let tls = tls_cert.zip(tls_key).zip(tls_ca).map(|((cert, key), ca)| TlsFiles { cert, key, ca });
+        let CommonArguments {
+            config,
+            server,
+            tls_cert,
+            tls_key,
+            tls_ca,
+            output: _,
+        } = self.common;
+        let tls = tls_cert
+            .zip(tls_key)
+            .zip(tls_ca)
+            .map(|((cert, key), ca)| TlsFiles { cert, key, ca });
         let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
-        let target = Target { server, config: config.clone(), tls };
+        let target = Target {
+            server,
+            config: config.clone(),
+            tls,
+        };
         let query = match self.command {
             CommandArguments::Watch(arguments) => return Ok(Command::Watch(arguments)),
             CommandArguments::Run => return config_for("run").map(Command::Run),
@@ -704,40 +787,86 @@ impl Arguments {
             CommandArguments::Completions { shell } => return Ok(Command::Completions(shell)),
             CommandArguments::ManPages { folder } => return Ok(Command::ManPages(folder)),
             CommandArguments::Node(NodeArguments::Init { if_needed }) => {
-                return Ok(Command::Init { config: config_for("node init")?, if_needed });
+                return Ok(Command::Init {
+                    config: config_for("node init")?,
+                    if_needed,
+                });
             }
-            CommandArguments::Node(NodeArguments::Rejoin) => return config_for("node rejoin").map(Command::Rejoin),
+            CommandArguments::Node(NodeArguments::Rejoin) => {
+                return config_for("node rejoin").map(Command::Rejoin);
+            }
             CommandArguments::Alerts { command: None } => Query::Alerts,
-            CommandArguments::Alerts { command: Some(AlertsArguments::Test { level }) } => {
-                return Ok(Command::TestAlerts { config: config_for("alerts test")?, level });
+            CommandArguments::Alerts {
+                command: Some(AlertsArguments::Test { level }),
+            } => {
+                return Ok(Command::TestAlerts {
+                    config: config_for("alerts test")?,
+                    level,
+                });
             }
-            CommandArguments::Config(ConfigArguments::Check { file }) => return Ok(Command::CheckConfig(file)),
-            CommandArguments::Config(ConfigArguments::Print) => return Ok(Command::PrintConfig(config)),
-            CommandArguments::Config(ConfigArguments::Import { file, secrets, force }) => {
-                let existing = if force { ExistingFiles::Replace } else { ExistingFiles::Keep };
-                return Ok(Command::ImportConfig { file, secrets, existing });
+            CommandArguments::Config(ConfigArguments::Check { file }) => {
+                return Ok(Command::CheckConfig(file));
             }
-            CommandArguments::Doctor { cluster: ClusterArguments { bootstrap_server, command_config }, acls } => {
+            CommandArguments::Config(ConfigArguments::Print) => {
+                return Ok(Command::PrintConfig(config));
+            }
+            CommandArguments::Config(ConfigArguments::Import {
+                file,
+                secrets,
+                force,
+            }) => {
+                let existing = if force {
+                    ExistingFiles::Replace
+                } else {
+                    ExistingFiles::Keep
+                };
+                return Ok(Command::ImportConfig {
+                    file,
+                    secrets,
+                    existing,
+                });
+            }
+            CommandArguments::Doctor {
+                cluster:
+                    ClusterArguments {
+                        bootstrap_server,
+                        command_config,
+                    },
+                acls,
+            } => {
                 let kafka = match (bootstrap_server, config) {
-                    (Some(servers), _) => KafkaSource::Servers { servers, properties: command_config },
+                    (Some(servers), _) => KafkaSource::Servers {
+                        servers,
+                        properties: command_config,
+                    },
                     (None, Some(config)) => KafkaSource::Settings(config),
                     (None, None) => return Err(UsageError::NoCluster),
                 };
                 return Ok(Command::Doctor { kafka, acls });
             }
-            CommandArguments::Demo(arguments) => return Ok(Command::Simulate(Simulation::Demo(arguments))),
-            CommandArguments::Simulate(arguments) => return Ok(Command::Simulate(arguments.into_simulation())),
+            CommandArguments::Demo(arguments) => {
+                return Ok(Command::Simulate(Simulation::Demo(arguments)));
+            }
+            CommandArguments::Simulate(arguments) => {
+                return Ok(Command::Simulate(arguments.into_simulation()));
+            }
             CommandArguments::Audit(command) => command.into_query(),
             CommandArguments::Approve { id } => Query::Single(match id {
                 ApprovalId::Plan(digest) => RequestBody::Approve { digest },
-                ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Approve { change }),
+                ApprovalId::Change(change) => {
+                    RequestBody::Change(ChangeCommand::Approve { change })
+                }
             }),
             CommandArguments::Reject { id, reason } => Query::Single(match id {
                 ApprovalId::Plan(digest) => RequestBody::Reject { digest, reason },
-                ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Reject { change, reason }),
+                ApprovalId::Change(change) => {
+                    RequestBody::Change(ChangeCommand::Reject { change, reason })
+                }
             }),
             CommandArguments::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
-            CommandArguments::Plan(PlanArguments::Show { digest }) => Query::Single(RequestBody::PlanShow { digest }),
+            CommandArguments::Plan(PlanArguments::Show { digest }) => {
+                Query::Single(RequestBody::PlanShow { digest })
+            }
             CommandArguments::Status => Query::Single(RequestBody::Status),
             CommandArguments::Brokers { watch } => watch.query(Listing::Brokers),
             CommandArguments::Partitions(arguments) => arguments.into_query(),
@@ -745,14 +874,32 @@ impl Arguments {
                 let topics = topic.iter().map(|topic| topic.text().to_owned()).collect();
                 Query::Single(RequestBody::Groups(GroupQuery { name, topics }))
             }
-            CommandArguments::RestartCheck { broker, wait, accept_interruption } => {
-                let interruption = if accept_interruption { Interruption::Accepted } else { Interruption::Forbidden };
-                Query::RestartCheck { check: RestartCheck { broker, interruption }, wait }
+            CommandArguments::RestartCheck {
+                broker,
+                wait,
+                accept_interruption,
+            } => {
+                let interruption = if accept_interruption {
+                    Interruption::Accepted
+                } else {
+                    Interruption::Forbidden
+                };
+                Query::RestartCheck {
+                    check: RestartCheck {
+                        broker,
+                        interruption,
+                    },
+                    wait,
+                }
             }
             CommandArguments::Restart(arguments) => arguments.into_query(),
             CommandArguments::Why { question, details } => {
                 let mut question: WhyQuestion = question.join(" ").parse()?;
-                question.detail = if details { Detail::Full } else { question.detail };
+                question.detail = if details {
+                    Detail::Full
+                } else {
+                    question.detail
+                };
                 Query::Single(RequestBody::Why { question })
             }
             CommandArguments::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
@@ -763,17 +910,34 @@ impl Arguments {
             CommandArguments::Snapshot(arguments) => return Ok(arguments.into_command(target)),
             CommandArguments::Replay(arguments) => return Ok(arguments.into_command(target)),
             CommandArguments::Capacity { times, new_topic } => {
-                Query::Single(RequestBody::Capacity(Traffic { times, new_topic_bytes_per_s: new_topic }))
+                Query::Single(RequestBody::Capacity(Traffic {
+                    times,
+                    new_topic_bytes_per_s: new_topic,
+                }))
             }
-            CommandArguments::Events { at: Some(at), partition: Some(partition), .. } => {
-                Query::Single(RequestBody::PastPartition(PastPartition { partition, at }))
-            }
-            CommandArguments::Report { since: Since(since) } => {
-                Query::Single(RequestBody::Incidents { since, limit: LIST_RECORDS_MAX })
-            }
-            CommandArguments::Events { since: Since(since), topic, partition, broker, at: _ } => {
-                Query::Single(RequestBody::Events(EventFilter { since, topic, partition, broker }))
-            }
+            CommandArguments::Events {
+                at: Some(at),
+                partition: Some(partition),
+                ..
+            } => Query::Single(RequestBody::PastPartition(PastPartition { partition, at })),
+            CommandArguments::Report {
+                since: Since(since),
+            } => Query::Single(RequestBody::Incidents {
+                since,
+                limit: LIST_RECORDS_MAX,
+            }),
+            CommandArguments::Events {
+                since: Since(since),
+                topic,
+                partition,
+                broker,
+                at: _,
+            } => Query::Single(RequestBody::Events(EventFilter {
+                since,
+                topic,
+                partition,
+                broker,
+            })),
             CommandArguments::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
             CommandArguments::Change(arguments) => arguments.into_query(),
             CommandArguments::Demote(arguments) => propose(arguments.into()),
@@ -799,29 +963,70 @@ pub(crate) fn read_request(command: &str) -> anyhow::Result<RequestBody> {
 }
 
 /// Reads a command that has one answer. The first word is the name of the program.
-pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> anyhow::Result<RequestBody> {
+pub(super) fn read_words<'a>(
+    words: impl Iterator<Item = &'a str> + Clone,
+) -> anyhow::Result<RequestBody> {
     match Arguments::try_parse_from(words.clone())?.into_command()? {
-        Command::Ask { query: Query::Single(request), .. } => Ok(request),
-        Command::Ask { query: Query::SingleFailures(question), .. } => Ok(RequestBody::WhatIf(question)),
-        Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
-        Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
-        Command::Ask { query: Query::List(Listing::Partitions { topic, problem, filter, .. }), .. } => {
-            let page = PartitionPage::Worst { limit: LISTED_PARTITIONS };
-            Ok(RequestBody::Partitions(PartitionQuery { topic, problem, filter, page }))
+        Command::Ask {
+            query: Query::Single(request),
+            ..
+        } => Ok(request),
+        Command::Ask {
+            query: Query::SingleFailures(question),
+            ..
+        } => Ok(RequestBody::WhatIf(question)),
+        Command::Ask {
+            query: Query::RestartCheck { check, .. },
+            ..
+        } => Ok(RequestBody::RestartCheck(check)),
+        Command::Ask {
+            query: Query::List(Listing::Brokers),
+            ..
+        } => Ok(RequestBody::Brokers),
+        Command::Ask {
+            query:
+                Query::List(Listing::Partitions {
+                    topic,
+                    problem,
+                    filter,
+                    ..
+                }),
+            ..
+        } => {
+            let page = PartitionPage::Worst {
+                limit: LISTED_PARTITIONS,
+            };
+            Ok(RequestBody::Partitions(PartitionQuery {
+                topic,
+                problem,
+                filter,
+                page,
+            }))
         }
-        _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {}", words.collect::<Vec<_>>().join(" ")),
+        _ => anyhow::bail!(
+            "the chat cannot run this. Run it in a terminal: {}",
+            words.collect::<Vec<_>>().join(" ")
+        ),
     }
 }
 
 impl WatchArguments {
     fn query(self, listing: Listing) -> Query {
-        if self.watch { Query::Watch(listing) } else { Query::List(listing) }
+        if self.watch {
+            Query::Watch(listing)
+        } else {
+            Query::List(listing)
+        }
     }
 }
 
 impl PartitionArguments {
     fn into_query(self) -> Query {
-        let amount = if self.all { ListAmount::All } else { ListAmount::Fitting };
+        let amount = if self.all {
+            ListAmount::All
+        } else {
+            ListAmount::Fitting
+        };
         self.watch.query(Listing::Partitions {
             topic: self.topic,
             problem: self.problem.chosen(),
@@ -840,17 +1045,28 @@ impl ProblemArguments {
             (self.under_replicated, PartitionProblem::UnderReplicated),
             (self.lagging, PartitionProblem::Lagging),
         ];
-        flags.into_iter().find(|(chosen, _)| *chosen).map(|(_, problem)| problem)
+        flags
+            .into_iter()
+            .find(|(chosen, _)| *chosen)
+            .map(|(_, problem)| problem)
     }
 }
 
 impl MaintenanceArguments {
     fn request_body(self) -> RequestBody {
         match self {
-            Self::Begin { broker, lasts, reason } => {
-                RequestBody::BeginMaintenance { brokers: broker.into_iter().collect(), lasts, reason }
-            }
-            Self::End { broker } => RequestBody::EndMaintenance { brokers: broker.into_iter().collect() },
+            Self::Begin {
+                broker,
+                lasts,
+                reason,
+            } => RequestBody::BeginMaintenance {
+                brokers: broker.into_iter().collect(),
+                lasts,
+                reason,
+            },
+            Self::End { broker } => RequestBody::EndMaintenance {
+                brokers: broker.into_iter().collect(),
+            },
             Self::List => RequestBody::Maintenance,
         }
     }
@@ -859,7 +1075,15 @@ impl MaintenanceArguments {
 impl AuditArguments {
     fn into_query(self) -> Query {
         Query::Single(match self {
-            Self::List { last, incident, since } => RequestBody::AuditList { limit: last, incident, since },
+            Self::List {
+                last,
+                incident,
+                since,
+            } => RequestBody::AuditList {
+                limit: last,
+                incident,
+                since,
+            },
             Self::Show { index } => RequestBody::AuditShow { index },
             Self::Verify => RequestBody::AuditVerify,
             Self::Export { from } => return Query::Export { from },
@@ -881,41 +1105,107 @@ mod tests {
         assert_eq!(request("status"), RequestBody::Status);
         assert_eq!(request("plan list -o json"), RequestBody::PlanList);
         let digest: DigestPrefix = "0123456789ab".parse().unwrap();
-        assert_eq!(request("approve 0123456789ab"), RequestBody::Approve { digest: digest.clone() });
+        assert_eq!(
+            request("approve 0123456789ab"),
+            RequestBody::Approve {
+                digest: digest.clone()
+            }
+        );
         let change = ChangeId(IncidentId(31));
-        assert_eq!(request("approve chg-31"), RequestBody::Change(ChangeCommand::Approve { change }));
+        assert_eq!(
+            request("approve chg-31"),
+            RequestBody::Change(ChangeCommand::Approve { change })
+        );
         let reason: Reason = "not-now".parse().unwrap();
-        assert_eq!(request("reject 0123456789ab --reason not-now"), RequestBody::Reject { digest, reason });
-        let list = RequestBody::AuditList { limit: 5, incident: Some(IncidentId(17)), since: Some(RecordIndex(3)) };
-        assert_eq!(request("audit list --last 5 --incident inc-17 --since 3"), list);
+        assert_eq!(
+            request("reject 0123456789ab --reason not-now"),
+            RequestBody::Reject { digest, reason }
+        );
+        let list = RequestBody::AuditList {
+            limit: 5,
+            incident: Some(IncidentId(17)),
+            since: Some(RecordIndex(3)),
+        };
+        assert_eq!(
+            request("audit list --last 5 --incident inc-17 --since 3"),
+            list
+        );
         let question = "why not b3 partition orders-7".parse().unwrap();
-        assert_eq!(request("why not broker 3 orders-7"), RequestBody::Why { question });
+        assert_eq!(
+            request("why not broker 3 orders-7"),
+            RequestBody::Why { question }
+        );
         let (brokers, lasts) = ([2, 3].map(BrokerId).into(), Duration::from_secs(7200));
-        let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
-        assert_eq!(request("maintenance begin --broker 2,b3 --for 2h --reason disks"), begin);
+        let begin = RequestBody::BeginMaintenance {
+            brokers,
+            lasts,
+            reason: "disks".parse().unwrap(),
+        };
+        assert_eq!(
+            request("maintenance begin --broker 2,b3 --for 2h --reason disks"),
+            begin
+        );
         assert_eq!(request("risks"), RequestBody::Risks);
-        assert_eq!(request("advise"), RequestBody::Change(ChangeCommand::Advise));
-        let failed = ["b3", "rack:a"].map(|target| target.parse().unwrap()).into();
-        assert_eq!(request("whatif 3 rack:a"), RequestBody::WhatIf(WhatIf { failed, ..WhatIf::default() }));
+        assert_eq!(
+            request("advise"),
+            RequestBody::Change(ChangeCommand::Advise)
+        );
+        let failed = ["b3", "rack:a"]
+            .map(|target| target.parse().unwrap())
+            .into();
+        assert_eq!(
+            request("whatif 3 rack:a"),
+            RequestBody::WhatIf(WhatIf {
+                failed,
+                ..WhatIf::default()
+            })
+        );
         let filter = EventFilter {
             since: Duration::from_secs(7200),
             topic: None,
             partition: Some("orders-7".parse().unwrap()),
             broker: Some(BrokerId(3)),
         };
-        assert_eq!(request("events --since 2h --partition orders-7 --broker b3"), RequestBody::Events(filter));
-        let past = PastPartition { partition: "orders-7".parse().unwrap(), at: "03:12".parse().unwrap() };
-        assert_eq!(request("events --partition orders-7 --at 03:12"), RequestBody::PastPartition(past));
-        assert_eq!(request("undo inc-17"), RequestBody::Undo { incident: IncidentId(17) });
+        assert_eq!(
+            request("events --since 2h --partition orders-7 --broker b3"),
+            RequestBody::Events(filter)
+        );
+        let past = PastPartition {
+            partition: "orders-7".parse().unwrap(),
+            at: "03:12".parse().unwrap(),
+        };
+        assert_eq!(
+            request("events --partition orders-7 --at 03:12"),
+            RequestBody::PastPartition(past)
+        );
+        assert_eq!(
+            request("undo inc-17"),
+            RequestBody::Undo {
+                incident: IncidentId(17)
+            }
+        );
     }
 
     #[test]
     fn changes_and_previews_can_become_files() {
-        let preview = ChangeCommand::preview(ChangeRequest::Drain { broker: BrokerId(4) });
-        assert_eq!(asks("change drain b4 --dry-run"), Query::Single(RequestBody::Change(preview.clone())));
-        assert_eq!(asks("change --dry-run drain b4"), Query::Single(RequestBody::Change(preview.clone())));
-        assert_eq!(asks("change drain b4 --dry-run=reassignment"), Query::Reassignment(preview));
-        let show = ChangeCommand::Show { change: ChangeId(IncidentId(31)) };
+        let preview = ChangeCommand::preview(ChangeRequest::Drain {
+            broker: BrokerId(4),
+        });
+        assert_eq!(
+            asks("change drain b4 --dry-run"),
+            Query::Single(RequestBody::Change(preview.clone()))
+        );
+        assert_eq!(
+            asks("change --dry-run drain b4"),
+            Query::Single(RequestBody::Change(preview.clone()))
+        );
+        assert_eq!(
+            asks("change drain b4 --dry-run=reassignment"),
+            Query::Reassignment(preview)
+        );
+        let show = ChangeCommand::Show {
+            change: ChangeId(IncidentId(31)),
+        };
         assert_eq!(asks("change export chg-31"), Query::Reassignment(show));
     }
 
@@ -929,21 +1219,37 @@ mod tests {
             assert!(matches!(asks(line), Query::Restart(_)), "{line}");
             assert!(read_request(&format!("tanist {line}")).is_err(), "{line}");
         }
-        assert_eq!(request("restart status --config n.toml"), RequestBody::RestartStatus);
+        assert_eq!(
+            request("restart status --config n.toml"),
+            RequestBody::RestartStatus
+        );
     }
 
     #[test]
     fn words_of_a_sentence_need_no_quotes() {
-        assert_eq!(asks("ask can I restart b2?"), Query::Ask("can I restart b2?".parse().unwrap()));
+        assert_eq!(
+            asks("ask can I restart b2?"),
+            Query::Ask("can I restart b2?".parse().unwrap())
+        );
         assert!(meant("ask").is_err());
     }
 
     #[test]
     fn questions_about_the_cluster_have_options() {
-        let (topic, problem) = (Some("orders.v1".parse().unwrap()), Some(PartitionProblem::AtMinIsr));
-        let fitting =
-            Listing::Partitions { topic, problem, filter: PartitionFilter::default(), amount: ListAmount::Fitting };
-        assert_eq!(asks("partitions --topic orders.v1 --at-min-isr"), Query::List(fitting));
+        let (topic, problem) = (
+            Some("orders.v1".parse().unwrap()),
+            Some(PartitionProblem::AtMinIsr),
+        );
+        let fitting = Listing::Partitions {
+            topic,
+            problem,
+            filter: PartitionFilter::default(),
+            amount: ListAmount::Fitting,
+        };
+        assert_eq!(
+            asks("partitions --topic orders.v1 --at-min-isr"),
+            Query::List(fitting)
+        );
         let all = Listing::Partitions {
             topic: None,
             problem: None,
@@ -952,21 +1258,49 @@ mod tests {
         };
         assert_eq!(asks("partitions --all"), Query::List(all.clone()));
         assert_eq!(asks("partitions --watch --all"), Query::Watch(all));
-        let check = RestartCheck { broker: BrokerId(3), interruption: Interruption::Forbidden };
-        assert_eq!(asks("restart-check 3 --wait 10m"), Query::RestartCheck { check, wait: Duration::from_secs(600) });
+        let check = RestartCheck {
+            broker: BrokerId(3),
+            interruption: Interruption::Forbidden,
+        };
+        assert_eq!(
+            asks("restart-check 3 --wait 10m"),
+            Query::RestartCheck {
+                check,
+                wait: Duration::from_secs(600)
+            }
+        );
     }
 
     #[test]
     fn node_and_config_commands_send_no_request() {
         let config = PathBuf::from("n.toml");
-        assert_eq!(meant("run --config n.toml").unwrap(), Command::Run(config.clone()));
-        assert!(matches!(meant("-o json node rejoin --config n").unwrap(), Command::Rejoin(_)));
-        assert_eq!(meant("config check n.toml").unwrap(), Command::CheckConfig(config.clone()));
+        assert_eq!(
+            meant("run --config n.toml").unwrap(),
+            Command::Run(config.clone())
+        );
+        assert!(matches!(
+            meant("-o json node rejoin --config n").unwrap(),
+            Command::Rejoin(_)
+        ));
+        assert_eq!(
+            meant("config check n.toml").unwrap(),
+            Command::CheckConfig(config.clone())
+        );
         let test = meant("alerts test --level page --config n.toml").unwrap();
-        assert_eq!(test, Command::TestAlerts { config, level: AlertLevel::Page });
+        assert_eq!(
+            test,
+            Command::TestAlerts {
+                config,
+                level: AlertLevel::Page
+            }
+        );
         assert_eq!(meant("config print").unwrap(), Command::PrintConfig(None));
         let (file, secrets) = (PathBuf::from("c.properties"), PathBuf::from("."));
-        let import = Command::ImportConfig { file, secrets, existing: ExistingFiles::Keep };
+        let import = Command::ImportConfig {
+            file,
+            secrets,
+            existing: ExistingFiles::Keep,
+        };
         assert_eq!(meant("config import c.properties").unwrap(), import);
     }
 
@@ -978,10 +1312,21 @@ mod tests {
             };
             whom
         };
-        let plain = Target { server: Some(ApiAddress::Unix("/s".into())), config: None, tls: None };
+        let plain = Target {
+            server: Some(ApiAddress::Unix("/s".into())),
+            config: None,
+            tls: None,
+        };
         assert_eq!(whom("status --server unix:/s"), plain);
         let secured = whom("status --server n:1 --tls-cert c --tls-key k --tls-ca a");
-        assert_eq!(secured.tls, Some(TlsFiles { cert: "c".into(), key: "k".into(), ca: "a".into() }));
+        assert_eq!(
+            secured.tls,
+            Some(TlsFiles {
+                cert: "c".into(),
+                key: "k".into(),
+                ca: "a".into()
+            })
+        );
     }
 
     #[test]
@@ -1032,28 +1377,44 @@ mod tests {
     }
 
     fn asks(line: &str) -> Query {
-        let Command::Ask { query, .. } = meant(line).unwrap() else { panic!("{line} asks nothing") };
+        let Command::Ask { query, .. } = meant(line).unwrap() else {
+            panic!("{line} asks nothing")
+        };
         query
     }
 
     fn request(line: &str) -> RequestBody {
-        let Query::Single(body) = asks(line) else { panic!("{line} is not a single request") };
+        let Query::Single(body) = asks(line) else {
+            panic!("{line} is not a single request")
+        };
         body
     }
 
     fn meant(line: &str) -> anyhow::Result<Command> {
-        let words =
-            std::iter::once("tanist").chain(line.split(' ').filter(|word| !line.is_empty() || !word.is_empty()));
+        let words = std::iter::once("tanist").chain(
+            line.split(' ')
+                .filter(|word| !line.is_empty() || !word.is_empty()),
+        );
         Ok(Arguments::try_parse_from(words)?.into_command()?)
     }
 
     #[test]
     fn command_of_each_action_makes_its_request() {
         use tanist_text::actions as offer;
-        let (broker, incident, plan) = (BrokerId(2), IncidentId(17), tanist_model::ids::Digest([7; 32]));
+        let (broker, incident, plan) = (
+            BrokerId(2),
+            IncidentId(17),
+            tanist_model::ids::Digest([7; 32]),
+        );
         let change = tanist_model::change::ChangeId(incident);
-        let changes = ["replicas orders 3", "partitions orders --by 2", "config orders retention.ms=5m", "drain 2"];
-        let changes = changes.map(|words| crate::command_language::change::parse_request(words).unwrap());
+        let changes = [
+            "replicas orders 3",
+            "partitions orders --by 2",
+            "config orders retention.ms=5m",
+            "drain 2",
+        ];
+        let changes =
+            changes.map(|words| crate::command_language::change::parse_request(words).unwrap());
         let problems = [
             PartitionProblem::Offline,
             PartitionProblem::UnderMinIsr,
@@ -1081,18 +1442,42 @@ mod tests {
         ];
         let mut all: tanist_text::Text = without_argument.iter().map(|make| make()).collect();
         all.extend(of_change.map(|make| make(change)));
-        all.extend([offer::show_plan, offer::approve_plan, offer::reject_plan].map(|make| make(&plan)));
-        all.extend([offer::restart_check, offer::end_maintenance, offer::promote].map(|make| make(broker)));
-        all.extend([offer::why(incident), offer::undo(incident), offer::ask_why("b2"), offer::more_details("why b2")]);
-        all.extend([offer::group("billing"), offer::group("a; b"), offer::partitions(None)]);
-        all.extend([offer::set("act.mode", Some("auto")), offer::set("act.mode", None)]);
+        all.extend(
+            [offer::show_plan, offer::approve_plan, offer::reject_plan].map(|make| make(&plan)),
+        );
+        all.extend(
+            [offer::restart_check, offer::end_maintenance, offer::promote].map(|make| make(broker)),
+        );
+        all.extend([
+            offer::why(incident),
+            offer::undo(incident),
+            offer::ask_why("b2"),
+            offer::more_details("why b2"),
+        ]);
+        all.extend([
+            offer::group("billing"),
+            offer::group("a; b"),
+            offer::partitions(None),
+        ]);
+        all.extend([
+            offer::set("act.mode", Some("auto")),
+            offer::set("act.mode", None),
+        ]);
         all.extend(problems.map(|problem| offer::partitions(Some(problem))));
         all.extend(changes.iter().map(offer::change));
         all.extend(changes.map(offer::preview));
         for action in all.actions() {
             let reason = Reason::to_fill_in();
-            let words = action.command.split(' ').map(|word| if word == "TEXT" { reason.text() } else { word });
-            assert_eq!(Some(read_words(words).unwrap()), action.request, "{}", action.command);
+            let words = action
+                .command
+                .split(' ')
+                .map(|word| if word == "TEXT" { reason.text() } else { word });
+            assert_eq!(
+                Some(read_words(words).unwrap()),
+                action.request,
+                "{}",
+                action.command
+            );
         }
     }
 }

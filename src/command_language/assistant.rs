@@ -20,14 +20,26 @@ const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
 
 /// Returns an answer as an assistant reads it.
 pub(crate) fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String {
-    shorten(name_tools(&render::answer_text(answer, Style::plain(WIDTH_COLUMNS))), bytes_max)
+    shorten(
+        name_tools(&render::answer_text(answer, Style::plain(WIDTH_COLUMNS))),
+        bytes_max,
+    )
 }
 
-/// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model can correct them.
-pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall, reason: Option<Reason>) -> String {
-    let arguments = if call.arguments.is_empty() { "{}" } else { &call.arguments };
-    let arguments =
-        serde_json::from_str(arguments).map_err(|error| format!("The arguments are no JSON object: {error}"));
+/// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model
+/// can correct them.
+pub(super) async fn use_tool(
+    session: &mut impl Respondent,
+    call: &ToolCall,
+    reason: Option<Reason>,
+) -> String {
+    let arguments = if call.arguments.is_empty() {
+        "{}"
+    } else {
+        &call.arguments
+    };
+    let arguments = serde_json::from_str(arguments)
+        .map_err(|error| format!("The arguments are no JSON object: {error}"));
     let request = match arguments.and_then(|arguments| tools::request(&call.tool, arguments)) {
         Ok(request) => request.with_reason(reason),
         Err(mistake) => return mistake,
@@ -38,14 +50,19 @@ pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall, rea
     }
 }
 
-/// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models fail with more than ten.
+/// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models
+/// fail with more than ten.
 pub fn chat_tools() -> Value {
     let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events" | "groups");
     let tool = |tool: Tool| {
         let function = json!({ "name": tool.name, "description": tool.description, "parameters": *tool.input_schema });
         json!({ "type": "function", "function": function })
     };
-    tools::list().into_iter().filter(is_offered).map(tool).collect()
+    tools::list()
+        .into_iter()
+        .filter(is_offered)
+        .map(tool)
+        .collect()
 }
 
 pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
@@ -61,11 +78,15 @@ pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
 
 /// Cuts a long text after a line, and says so.
 pub(super) fn shorten(mut text: String, bytes_max: usize) -> String {
-    if let Some(start) = text.get(..text.floor_char_boundary(bytes_max)).filter(|start| start.len() < text.len()) {
+    if let Some(start) = text
+        .get(..text.floor_char_boundary(bytes_max))
+        .filter(|start| start.len() < text.len())
+    {
         let end = start.rfind('\n').map_or(start.len(), |end| end + 1);
         text.truncate(end);
         text.push_str(
-            "The rest is left out, because the answer is too long. Ask about a shorter time or a single topic.\n",
+            "The rest is left out, because the answer is too long. Ask about a shorter time or a \
+             single topic.\n",
         );
     }
     text
@@ -77,9 +98,19 @@ mod tests {
 
     #[test]
     fn long_answers_end_after_a_line() {
-        assert_eq!(shorten("all good\n".to_owned(), CHAT_OUTPUT_BYTES_MAX), "all good\n");
-        let text = shorten("é is a letter with two bytes\n".repeat(CHAT_OUTPUT_BYTES_MAX / 10), CHAT_OUTPUT_BYTES_MAX);
+        assert_eq!(
+            shorten("all good\n".to_owned(), CHAT_OUTPUT_BYTES_MAX),
+            "all good\n"
+        );
+        let text = shorten(
+            "é is a letter with two bytes\n".repeat(CHAT_OUTPUT_BYTES_MAX / 10),
+            CHAT_OUTPUT_BYTES_MAX,
+        );
         assert!(text.len() < CHAT_OUTPUT_BYTES_MAX + 200, "{}", text.len());
-        assert!(text.contains("two bytes\nThe rest is left out"), "{}", &text[text.len() - 200..]);
+        assert!(
+            text.contains("two bytes\nThe rest is left out"),
+            "{}",
+            &text[text.len() - 200..]
+        );
     }
 }

@@ -146,16 +146,22 @@ struct BalanceArguments {
 
 impl ChangeArguments {
     pub(super) fn into_query(self) -> Query {
-        let is_file =
-            matches!(self.command, ChangeSubcommand::Export { .. }) || self.dry_run == Some(DryRun::Reassignment);
+        let is_file = matches!(self.command, ChangeSubcommand::Export { .. })
+            || self.dry_run == Some(DryRun::Reassignment);
         let command = self.into_command();
-        if is_file { Query::Reassignment(command) } else { Query::Single(RequestBody::Change(command)) }
+        if is_file {
+            Query::Reassignment(command)
+        } else {
+            Query::Single(RequestBody::Change(command))
+        }
     }
 
     fn into_command(self) -> ChangeCommand {
         let request = match self.command {
             ChangeSubcommand::Request(request) => request.into_request(),
-            ChangeSubcommand::Pause { change, .. } | ChangeSubcommand::Resume { change } if self.dry_run.is_some() => {
+            ChangeSubcommand::Pause { change, .. } | ChangeSubcommand::Resume { change }
+                if self.dry_run.is_some() =>
+            {
                 return ChangeCommand::Show { change };
             }
             ChangeSubcommand::List => return ChangeCommand::List,
@@ -163,11 +169,16 @@ impl ChangeArguments {
             ChangeSubcommand::Show { change } | ChangeSubcommand::Export { change } => {
                 return ChangeCommand::Show { change };
             }
-            ChangeSubcommand::Pause { change, reason } => return ChangeCommand::Pause { change, reason },
+            ChangeSubcommand::Pause { change, reason } => {
+                return ChangeCommand::Pause { change, reason };
+            }
             ChangeSubcommand::Resume { change } => return ChangeCommand::Resume { change },
         };
-        let mut command =
-            if self.dry_run.is_some() { ChangeCommand::preview(request) } else { ChangeCommand::propose(request) };
+        let mut command = if self.dry_run.is_some() {
+            ChangeCommand::preview(request)
+        } else {
+            ChangeCommand::propose(request)
+        };
         command.give_reason(self.reason);
         command
     }
@@ -179,21 +190,54 @@ impl RequestSubcommand {
             Self::Direct(request) => request,
             Self::Demote(arguments) => arguments.into(),
             Self::Promote(arguments) => arguments.into(),
-            Self::Partitions { topic, count: PartitionCountArguments { to, by } } => {
+            Self::Partitions {
+                topic,
+                count: PartitionCountArguments { to, by },
+            } => {
                 let count = match (to, by) {
                     (Some(to), _) => PartitionCount::To(to),
                     (None, by) => PartitionCount::By(by.unwrap_or_default()),
                 };
                 ChangeRequest::Partitions { topic, count }
             }
-            Self::Config { owner, setting: (name, value), internal } => match owner.topic {
-                Some(topic) => ChangeRequest::Setting { topic, name, value, internal },
-                None => ChangeRequest::BrokerSetting { broker: owner.broker, name, value },
+            Self::Config {
+                owner,
+                setting: (name, value),
+                internal,
+            } => match owner.topic {
+                Some(topic) => ChangeRequest::Setting {
+                    topic,
+                    name,
+                    value,
+                    internal,
+                },
+                None => ChangeRequest::BrokerSetting {
+                    broker: owner.broker,
+                    name,
+                    value,
+                },
             },
-            Self::Setting { setting: (name, value) } => ChangeRequest::TanistSetting { name, value, reason: None },
-            Self::Balance(BalanceArguments { replicas, max_bytes, leaders: _ }) => {
-                let what = if replicas { BalanceGoal::Replicas } else { BalanceGoal::Leaders };
-                ChangeRequest::Balance { what, bytes_max: max_bytes }
+            Self::Setting {
+                setting: (name, value),
+            } => ChangeRequest::TanistSetting {
+                name,
+                value,
+                reason: None,
+            },
+            Self::Balance(BalanceArguments {
+                replicas,
+                max_bytes,
+                leaders: _,
+            }) => {
+                let what = if replicas {
+                    BalanceGoal::Replicas
+                } else {
+                    BalanceGoal::Leaders
+                };
+                ChangeRequest::Balance {
+                    what,
+                    bytes_max: max_bytes,
+                }
             }
         }
     }
@@ -224,7 +268,9 @@ fn changeable_settings() -> String {
 }
 
 fn setting(text: &str) -> Result<(String, Option<String>), String> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, for example retention.ms=7d")?;
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("write NAME=VALUE, for example retention.ms=7d")?;
     Ok((
         name.trim().to_owned(),
         Some(value.trim().to_owned()).filter(|value| !matches!(value.as_str(), "" | "default")),
@@ -277,8 +323,14 @@ mod tests {
 
     #[test]
     fn setting_can_return_to_its_default() {
-        assert_eq!(setting("retention.ms=7d"), Ok(("retention.ms".to_owned(), Some("7d".to_owned()))));
-        assert_eq!(setting("retention.ms=default"), Ok(("retention.ms".to_owned(), None)));
+        assert_eq!(
+            setting("retention.ms=7d"),
+            Ok(("retention.ms".to_owned(), Some("7d".to_owned())))
+        );
+        assert_eq!(
+            setting("retention.ms=default"),
+            Ok(("retention.ms".to_owned(), None))
+        );
         assert!(setting("retention.ms").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! `tanist ask` and `tanist chat`: a node finds out what a sentence means, and then answers the ordinary requests.
+//! `tanist ask` and `tanist chat`: a node finds out what a sentence means, and then answers the
+//! ordinary requests.
 
 use std::io::Write;
 use std::time::Duration;
@@ -67,20 +68,30 @@ impl Conversation {
             return Ok(());
         }
         self.sources.clear();
-        let number = typed.trim_end_matches('.').parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        let number = typed
+            .trim_end_matches('.')
+            .parse::<usize>()
+            .ok()
+            .and_then(|number| number.checked_sub(1));
         // The buttons of the page send the command itself.
         let chosen = number.or_else(|| self.choices.iter().position(|choice| choice == typed));
         let answer = match chosen.and_then(|place| self.choices.get(place)).cloned() {
             Some(command) => {
                 let meaning = Meaning::Command(command);
-                OperatorResponse::Interpreted(Box::new(Interpretation::of(meaning, self.focus.clone())))
+                OperatorResponse::Interpreted(Box::new(Interpretation::of(
+                    meaning,
+                    self.focus.clone(),
+                )))
             }
             None => {
                 if self.converse(session, typed, out).await? {
                     return Ok(());
                 }
                 self.reason = Reason::from_sentence(typed);
-                let request = RequestBody::Interpret { sentence: typed.parse()?, focus: self.focus.clone() };
+                let request = RequestBody::Interpret {
+                    sentence: typed.parse()?,
+                    focus: self.focus.clone(),
+                };
                 session.ask(&request).await?
             }
         };
@@ -90,9 +101,15 @@ impl Conversation {
         }
         match show(session, answer, self.reason.clone(), style, out).await? {
             OperatorResponse::Advice(view) => {
-                self.choices = view.advice.iter().map(|advice| advice_command(&advice.remedy)).collect();
+                self.choices = view
+                    .advice
+                    .iter()
+                    .map(|advice| advice_command(&advice.remedy))
+                    .collect();
             }
-            OperatorResponse::Change(view) => self.focus.change = view.summary.id.or(self.focus.change),
+            OperatorResponse::Change(view) => {
+                self.focus.change = view.summary.id.or(self.focus.change)
+            }
             _ => {}
         }
         Ok(())
@@ -110,25 +127,43 @@ impl Conversation {
         typed: &str,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<bool> {
-        let turn = tokio::time::timeout(ANSWER_TIME_MAX, self.let_model_use_tools(session, typed, out)).await;
+        let turn = tokio::time::timeout(
+            ANSWER_TIME_MAX,
+            self.let_model_use_tools(session, typed, out),
+        )
+        .await;
         match turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))? {
             ModelTurn::Off => return Ok(false),
             ModelTurn::Message(text @ ChatMessage::Model(_)) => {
                 if self.sources.is_empty() {
-                    writeln!(out, "\nThe model used no tool, so nothing in this answer comes from the cluster.")?;
+                    writeln!(
+                        out,
+                        "\n\
+                         The model used no tool, so nothing in this answer comes from the \
+                         cluster."
+                    )?;
                 }
-                self.said.extend([ChatMessage::Person(typed.to_owned()), text]);
-                self.said.drain(..self.said.len().saturating_sub(REMEMBERED_MAX));
+                self.said
+                    .extend([ChatMessage::Person(typed.to_owned()), text]);
+                self.said
+                    .drain(..self.said.len().saturating_sub(REMEMBERED_MAX));
                 self.choices.clear();
                 return Ok(true);
             }
             failed @ ModelTurn::Failed(_) => writeln!(out, "{}", model_turn(&failed))?,
-            _ => writeln!(out, "The language model found no answer with {CALLS_MAX} tools.")?,
+            _ => writeln!(
+                out,
+                "The language model found no answer with {CALLS_MAX} tools."
+            )?,
         }
         // The same sentence would request the change a second time.
-        let suggests = |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
+        let suggests =
+            |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
         if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| suggests(call)) {
-            writeln!(out, "It has suggested a change, with this result:\n\n{output}")?;
+            writeln!(
+                out,
+                "It has suggested a change, with this result:\n\n{output}"
+            )?;
             return Ok(true);
         }
         self.sources.clear();
@@ -143,22 +178,40 @@ impl Conversation {
         typed: &str,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<ModelTurn> {
-        let mut messages = [self.said.as_slice(), &[ChatMessage::Person(typed.to_owned())]].concat();
+        let mut messages = [
+            self.said.as_slice(),
+            &[ChatMessage::Person(typed.to_owned())],
+        ]
+        .concat();
         loop {
             let calls = match next_turn(session, &messages, out).await? {
-                ModelTurn::Message(ChatMessage::Calls(calls)) if self.sources.len() + calls.len() <= CALLS_MAX => calls,
+                ModelTurn::Message(ChatMessage::Calls(calls))
+                    if self.sources.len() + calls.len() <= CALLS_MAX =>
+                {
+                    calls
+                }
                 last => return Ok(last),
             };
             messages.push(ChatMessage::Calls(calls.clone()));
             for call in calls {
-                let name = escape(&format!("{}{}", call.tool, call.arguments.replace("{}", "")));
+                let name = escape(&format!(
+                    "{}{}",
+                    call.tool,
+                    call.arguments.replace("{}", "")
+                ));
                 writeln!(out, "> {name}")?;
                 // If the time ends meanwhile, the node may still carry out the call.
-                self.sources.push((name.clone(), "No answer in time. See: tanist change list".to_owned()));
+                self.sources.push((
+                    name.clone(),
+                    "No answer in time. See: tanist change list".to_owned(),
+                ));
                 let text = use_tool(session, &call, Reason::from_sentence(typed)).await;
                 self.sources.pop();
                 self.sources.push((name, text.clone()));
-                messages.push(ChatMessage::Result { call: call.id, text });
+                messages.push(ChatMessage::Result {
+                    call: call.id,
+                    text,
+                });
             }
         }
     }
@@ -170,14 +223,24 @@ async fn next_turn(
     messages: &[ChatMessage],
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ModelTurn> {
-    let (request, mut shown_bytes) = (RequestBody::Converse { messages: messages.to_vec() }, 0);
+    let (request, mut shown_bytes) = (
+        RequestBody::Converse {
+            messages: messages.to_vec(),
+        },
+        0,
+    );
     let mut slow = std::pin::pin!(tokio::time::sleep(MODEL_IS_SLOW_AFTER).fuse());
     loop {
         out.flush()?;
-        let OperatorResponse::Said(turn) = session.ask(&request).await? else { return Ok(ModelTurn::Off) };
+        let OperatorResponse::Said(turn) = session.ask(&request).await? else {
+            return Ok(ModelTurn::Off);
+        };
         if turn == ModelTurn::Writing(String::new()) && (&mut slow).now_or_never().is_some() {
             let waited = duration(MODEL_IS_SLOW_AFTER);
-            writeln!(out, "The language model has not answered for {waited}. Tanist goes on waiting.")?;
+            writeln!(
+                out,
+                "The language model has not answered for {waited}. Tanist goes on waiting."
+            )?;
         }
         if !turn.text().is_empty() {
             let text = model_turn(&turn);
@@ -194,13 +257,16 @@ async fn next_turn(
 /// Returns the command that follows a piece of advice.
 fn advice_command(remedy: &Remedy) -> String {
     match remedy {
-        Remedy::Change { request, .. } | Remedy::Refused { request, .. } => actions::change(request).plain(),
+        Remedy::Change { request, .. } | Remedy::Refused { request, .. } => {
+            actions::change(request).plain()
+        }
         // Only people can do this. The answer says how.
         Remedy::LongerTimeout { .. } | Remedy::Producers => "tanist advise".to_owned(),
     }
 }
 
-/// Shows what was understood, sends the request, and shows its answer. Returns the last answer. A change gets `reason`.
+/// Shows what was understood, sends the request, and shows its answer. Returns the last answer. A
+/// change gets `reason`.
 pub(crate) async fn show(
     session: &mut impl Respondent,
     answer: OperatorResponse,
@@ -219,7 +285,9 @@ pub(crate) async fn show(
     if request.is_none() || style.format == OutputFormat::Table {
         out.write_all(style.render(&answer)?.as_bytes())?;
     }
-    let Some(request) = request else { return Ok(answer) };
+    let Some(request) = request else {
+        return Ok(answer);
+    };
     let last = session.ask_or_preview(&request).await?;
     if style.format == OutputFormat::Table {
         writeln!(out)?;
@@ -229,7 +297,11 @@ pub(crate) async fn show(
     if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
         && !matches!(last, OperatorResponse::Advice(_))
     {
-        out.write_all(other_commands(&found.others, style.style).plain().as_bytes())?;
+        out.write_all(
+            other_commands(&found.others, style.style)
+                .plain()
+                .as_bytes(),
+        )?;
     }
     Ok(last)
 }
@@ -265,14 +337,24 @@ mod tests {
             racks: [Rack("b".to_owned())].into(),
             groups: ["billing".to_owned()].into(),
         };
-        let context =
-            Context { names: &names, focus: &Focus::default(), now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0) };
+        let context = Context {
+            names: &names,
+            focus: &Focus::default(),
+            now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0),
+        };
         for (sentence, run) in known_sentences() {
-            let typed = examples.iter().fold(sentence.to_owned(), |text, (slot, example)| text.replace(slot, example));
+            let typed = examples
+                .iter()
+                .fold(sentence.to_owned(), |text, (slot, example)| {
+                    text.replace(slot, example)
+                });
             let commands = match (understand(&typed.parse().unwrap(), context).meaning, run) {
                 (Meaning::Command(command), Some(run)) => {
                     let verb = run.split(['{', '=']).next().unwrap().trim_end();
-                    assert!(command.starts_with(&format!("tanist {verb}")), "{typed}: {command} instead of {run}");
+                    assert!(
+                        command.starts_with(&format!("tanist {verb}")),
+                        "{typed}: {command} instead of {run}"
+                    );
                     vec![command]
                 }
                 (Meaning::Unclear(open), None) => open.choices,

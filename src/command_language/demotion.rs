@@ -17,7 +17,8 @@ pub(super) struct DemoteArguments {
     /// The brokers, for example b3
     #[arg(required = true, value_name = "BROKER")]
     brokers: Vec<BrokerId>,
-    /// Give the leadership back after this time, for example 2h, or at this time in UTC, for example 14:30
+    /// Give the leadership back after this time, for example 2h, or at this time in UTC, for
+    /// example 14:30
     #[arg(long, value_name = "TIME", value_parser = time_until)]
     until: Option<Duration>,
 }
@@ -32,28 +33,47 @@ pub(super) struct PromoteArguments {
 impl From<DemoteArguments> for ChangeRequest {
     fn from(DemoteArguments { brokers, until }: DemoteArguments) -> Self {
         let end = until.map_or(DemotionEnd::OnRequest, |lasts| DemotionEnd::After { lasts });
-        Self::Demote { brokers: brokers.into_iter().collect(), end }
+        Self::Demote {
+            brokers: brokers.into_iter().collect(),
+            end,
+        }
     }
 }
 
 impl From<PromoteArguments> for ChangeRequest {
     fn from(PromoteArguments { brokers }: PromoteArguments) -> Self {
-        Self::Promote { brokers: brokers.into_iter().collect() }
+        Self::Promote {
+            brokers: brokers.into_iter().collect(),
+        }
     }
 }
 
 fn time_until(text: &str) -> Result<Duration, String> {
-    let now = jiff::Timestamp::now().to_zoned_datetime(TimeZone::UTC).datetime().time();
-    let lasts = humantime::parse_duration(text).ok().or_else(|| until_time_of_day(text, now));
-    let lasts = lasts.filter(|lasts| *lasts <= MAINTENANCE_MAX).map(truncate_to_ms);
-    lasts.ok_or_else(|| "write a time of up to 30 days such as 2h, or a time in UTC such as 14:30".to_owned())
+    let now = jiff::Timestamp::now()
+        .to_zoned_datetime(TimeZone::UTC)
+        .datetime()
+        .time();
+    let lasts = humantime::parse_duration(text)
+        .ok()
+        .or_else(|| until_time_of_day(text, now));
+    let lasts = lasts
+        .filter(|lasts| *lasts <= MAINTENANCE_MAX)
+        .map(truncate_to_ms);
+    lasts.ok_or_else(|| {
+        "write a time of up to 30 days such as 2h, or a time in UTC such as 14:30".to_owned()
+    })
 }
 
 /// Returns how long it is until the clock next shows this time.
 fn until_time_of_day(text: &str, now: Time) -> Option<Duration> {
     // Without a colon, 14 could also mean 14 hours.
     let time: Time = text.contains(':').then(|| text.parse().ok())??;
-    Some(Duration::from_secs(now.duration_until(time).as_secs().rem_euclid(86_400).unsigned_abs()))
+    Some(Duration::from_secs(
+        now.duration_until(time)
+            .as_secs()
+            .rem_euclid(86_400)
+            .unsigned_abs(),
+    ))
 }
 
 #[cfg(test)]
@@ -65,6 +85,12 @@ mod tests {
         assert_eq!(time_until("2h"), Ok(Duration::from_hours(2)));
         assert!(time_until("31d").is_err() && time_until("14").is_err());
         let until = |text| until_time_of_day(text, jiff::civil::time(14, 0, 0, 0));
-        assert_eq!((until("14:30"), until("13:00")), (Some(Duration::from_mins(30)), Some(Duration::from_hours(23))));
+        assert_eq!(
+            (until("14:30"), until("13:00")),
+            (
+                Some(Duration::from_mins(30)),
+                Some(Duration::from_hours(23))
+            )
+        );
     }
 }

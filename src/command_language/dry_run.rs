@@ -1,4 +1,5 @@
-//! The arguments of the dry runs on a real cluster: `tanist whatif`, `tanist snapshot` and `tanist replay`.
+//! The arguments of the dry runs on a real cluster: `tanist whatif`, `tanist snapshot` and
+//! `tanist replay`.
 
 use std::path::PathBuf;
 
@@ -13,13 +14,15 @@ use tanist_model::operator::risk::FailureTarget;
 
 #[derive(Debug, Args)]
 pub(super) struct WhatIfArguments {
-    /// The brokers and racks that fail together, for example `b3` or `b1,rack:a`. Without any, each is tried alone
+    /// The brokers and racks that fail together, for example `b3` or `b1,rack:a`. Without any, each
+    /// is tried alone
     #[arg(value_name = "BROKER|rack:NAME", value_delimiter = ',')]
     failed: Vec<FailureTarget>,
     /// Try each broker and each rack alone, and list the worst first
     #[arg(long, conflicts_with = "failed")]
     all: bool,
-    /// How they fail: crash, hang, disk (it hangs), followers (cannot copy) or clients (cannot connect)
+    /// How they fail: crash, hang, disk (it hangs), followers (cannot copy) or clients (cannot
+    /// connect)
     #[arg(long, value_enum, default_value = "crash", hide_possible_values = true)]
     fault: BrokerFailure,
     /// Also show the whole plan, with all parts of the scores
@@ -52,7 +55,8 @@ pub(super) struct ReplayArguments {
     /// ID of the incident, such as inc-17
     #[arg(value_parser = incident_or_change)]
     incident: IncidentId,
-    /// Use this value instead of the recorded one, for example guard.blast_radius=0.5 or detect.timeout=6s
+    /// Use this value instead of the recorded one, for example guard.blast_radius=0.5 or
+    /// detect.timeout=6s
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<TriedSetting>,
     /// Use a file of `tanist audit export` instead of a node
@@ -62,11 +66,26 @@ pub(super) struct ReplayArguments {
 
 impl WhatIfArguments {
     pub(super) fn into_command(self, target: Target) -> Command {
-        let Self { failed, all: _, fault, details, review, snapshot, cluster } = self;
-        let question = WhatIf { failed: failed.into_iter().collect(), fault, details, review };
+        let Self {
+            failed,
+            all: _,
+            fault,
+            details,
+            review,
+            snapshot,
+            cluster,
+        } = self;
+        let question = WhatIf {
+            failed: failed.into_iter().collect(),
+            fault,
+            details,
+            review,
+        };
         match snapshot {
             Some(file) => Command::WhatIfInFile { file, question },
-            None if question.failed.is_empty() => cluster.ask(Query::SingleFailures(question), target),
+            None if question.failed.is_empty() => {
+                cluster.ask(Query::SingleFailures(question), target)
+            }
             None => cluster.ask(Query::Single(RequestBody::WhatIf(question)), target),
         }
     }
@@ -74,16 +93,28 @@ impl WhatIfArguments {
 
 impl SnapshotArguments {
     pub(super) fn into_command(self, target: Target) -> Command {
-        self.cluster.ask(Query::Snapshot { file: self.out, anonymous: self.anonymous }, target)
+        self.cluster.ask(
+            Query::Snapshot {
+                file: self.out,
+                anonymous: self.anonymous,
+            },
+            target,
+        )
     }
 }
 
 impl ReplayArguments {
     pub(super) fn into_command(self, target: Target) -> Command {
-        let question = Replay { incident: self.incident, set: self.set };
+        let question = Replay {
+            incident: self.incident,
+            set: self.set,
+        };
         match self.export {
             Some(file) => Command::ReplayInFile { file, question },
-            None => Command::Ask { query: Query::Single(RequestBody::Replay(question)), target },
+            None => Command::Ask {
+                query: Query::Single(RequestBody::Replay(question)),
+                target,
+            },
         }
     }
 }

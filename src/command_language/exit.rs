@@ -74,20 +74,34 @@ impl ExitStatus {
             OperatorResponse::Change(view) => match view.summary.status {
                 // A preview has no ID and waits for nothing.
                 ChangeStatus::AwaitingApproval { .. } if view.summary.id.is_some() => Self::Held,
-                ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. } => Self::No,
+                ChangeStatus::Expired
+                | ChangeStatus::OutOfDate { .. }
+                | ChangeStatus::Failed { .. } => Self::No,
                 _ => Self::Yes,
             },
             OperatorResponse::RestartCheck(view) if view.may_restart => Self::Yes,
-            OperatorResponse::Restart(view) if !matches!(view.restart.status, RestartStatus::Stopped(_)) => Self::Yes,
-            OperatorResponse::Checkup(view) if !view.checkup.lacks_rights() && view.checkup.unreachable.is_empty() => {
+            OperatorResponse::Restart(view)
+                if !matches!(view.restart.status, RestartStatus::Stopped(_)) =>
+            {
                 Self::Yes
             }
-            OperatorResponse::AlertsTested(results) if results.iter().all(|result| result.problem.is_none()) => {
+            OperatorResponse::Checkup(view)
+                if !view.checkup.lacks_rights() && view.checkup.unreachable.is_empty() =>
+            {
+                Self::Yes
+            }
+            OperatorResponse::AlertsTested(results)
+                if results.iter().all(|result| result.problem.is_none()) =>
+            {
                 Self::Yes
             }
             OperatorResponse::Verified(verification) if verification.faults.is_empty() => Self::Yes,
-            OperatorResponse::Explained(explanation) if explanation.found == AnswerFound::Yes => Self::Yes,
-            OperatorResponse::Risks(view) if view.risks.is_empty() && view.impacts.is_empty() => Self::Yes,
+            OperatorResponse::Explained(explanation) if explanation.found == AnswerFound::Yes => {
+                Self::Yes
+            }
+            OperatorResponse::Risks(view) if view.risks.is_empty() && view.impacts.is_empty() => {
+                Self::Yes
+            }
             OperatorResponse::WhatIf(view) if view.is_safe() => Self::Yes,
             OperatorResponse::SingleFailures(view) if view.is_safe() => Self::Yes,
             OperatorResponse::Replayed(view) if view.is_repeatable() => Self::Yes,
@@ -98,7 +112,11 @@ impl ExitStatus {
                 Meaning::Command(_) => Self::Yes,
                 Meaning::Unclear(_) | Meaning::NotUnderstood => Self::Usage,
             },
-            OperatorResponse::PastPartition(view) if matches!(view.state, PastState::Known { .. }) => Self::Yes,
+            OperatorResponse::PastPartition(view)
+                if matches!(view.state, PastState::Known { .. }) =>
+            {
+                Self::Yes
+            }
             OperatorResponse::Said(_)
             | OperatorResponse::RestartCheck(_)
             | OperatorResponse::Restart(_)
@@ -113,9 +131,12 @@ impl ExitStatus {
             | OperatorResponse::PastPartition(_)
             | OperatorResponse::Superseded { .. }
             | OperatorResponse::NotFound(_) => Self::No,
-            OperatorResponse::MoreApprovalsNeeded { .. } | OperatorResponse::PendingApproval { .. } => Self::Held,
+            OperatorResponse::MoreApprovalsNeeded { .. }
+            | OperatorResponse::PendingApproval { .. } => Self::Held,
             OperatorResponse::Refused(refusal) => Self::of_refusal(refusal),
-            OperatorResponse::NotLeader { .. } | OperatorResponse::OutcomeUnknown => Self::Unreachable,
+            OperatorResponse::NotLeader { .. } | OperatorResponse::OutcomeUnknown => {
+                Self::Unreachable
+            }
             OperatorResponse::NoQuorum { .. } => Self::NoQuorum,
         }
     }
@@ -139,15 +160,21 @@ impl ExitStatus {
             | RequestRefusal::Held(_)
             | RequestRefusal::NoPlan(_)
             | RequestRefusal::PausedByFile { .. } => Self::Held,
-            RequestRefusal::Busy | RequestRefusal::NoMetadata | RequestRefusal::Unanswered => Self::Unreachable,
+            RequestRefusal::Busy | RequestRefusal::NoMetadata | RequestRefusal::Unanswered => {
+                Self::Unreachable
+            }
             RequestRefusal::UnsupportedVersion { .. } | RequestRefusal::Replay(_) => Self::Usage,
         }
     }
 
     /// Returns the exit status of the first cause that has one.
     pub fn of_error(error: &anyhow::Error) -> Self {
-        // Other errors come from the setup, such as a missing directory, a port in use or a missing permission.
-        error.chain().find_map(Self::of_cause).unwrap_or(Self::Usage)
+        // Other errors come from the setup, such as a missing directory, a port in use or a missing
+        // permission.
+        error
+            .chain()
+            .find_map(Self::of_cause)
+            .unwrap_or(Self::Usage)
     }
 
     fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Self> {
@@ -156,7 +183,9 @@ impl ExitStatus {
         }
         Some(match cause.downcast_ref::<AskError>()? {
             AskError::Unreachable { .. } | AskError::Unanswered { .. } => Self::Unreachable,
-            AskError::Refused { .. } | AskError::Unreadable { .. } | AskError::Tls { .. } => Self::Usage,
+            AskError::Refused { .. } | AskError::Unreadable { .. } | AskError::Tls { .. } => {
+                Self::Usage
+            }
         })
     }
 }
@@ -170,13 +199,45 @@ mod tests {
     fn exit_status_matches_the_answer_of_the_node() {
         let plan = Digest([1; 32]);
         let cases = [
-            (OperatorResponse::Done { record: None, plan: None, copying: None }, ExitStatus::Yes),
-            (OperatorResponse::Superseded { plan, by: None, difference: vec![] }, ExitStatus::No),
-            (OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 }, ExitStatus::Held),
-            (OperatorResponse::Refused(RequestRefusal::Held(vec![])), ExitStatus::Held),
-            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), ExitStatus::No),
-            (OperatorResponse::NotLeader { leader: NodeId(1) }, ExitStatus::Unreachable),
-            (OperatorResponse::NoQuorum { term: Term(1), reachable_nodes: vec![] }, ExitStatus::NoQuorum),
+            (
+                OperatorResponse::Done {
+                    record: None,
+                    plan: None,
+                    copying: None,
+                },
+                ExitStatus::Yes,
+            ),
+            (
+                OperatorResponse::Superseded {
+                    plan,
+                    by: None,
+                    difference: vec![],
+                },
+                ExitStatus::No,
+            ),
+            (
+                OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 },
+                ExitStatus::Held,
+            ),
+            (
+                OperatorResponse::Refused(RequestRefusal::Held(vec![])),
+                ExitStatus::Held,
+            ),
+            (
+                OperatorResponse::Refused(RequestRefusal::ObserveOnly),
+                ExitStatus::No,
+            ),
+            (
+                OperatorResponse::NotLeader { leader: NodeId(1) },
+                ExitStatus::Unreachable,
+            ),
+            (
+                OperatorResponse::NoQuorum {
+                    term: Term(1),
+                    reachable_nodes: vec![],
+                },
+                ExitStatus::NoQuorum,
+            ),
         ];
         for (answer, status) in cases {
             assert_eq!(ExitStatus::of_answer(&answer), status, "{answer:?}");
@@ -185,11 +246,23 @@ mod tests {
 
     #[test]
     fn exit_status_comes_from_the_cause_of_the_error() {
-        let failure = CommandError { status: ExitStatus::NoQuorum, message: "two nodes are down".to_owned() };
+        let failure = CommandError {
+            status: ExitStatus::NoQuorum,
+            message: "two nodes are down".to_owned(),
+        };
         let error = anyhow::Error::new(failure).context("the plan was not approved");
         assert_eq!(ExitStatus::of_error(&error), ExitStatus::NoQuorum);
-        assert_eq!(ExitStatus::of_error(&anyhow::anyhow!("something")), ExitStatus::Usage);
-        let unreachable = AskError::Unreachable { address: "n:1".parse().unwrap(), why: "refused".to_owned() };
-        assert_eq!(ExitStatus::of_error(&anyhow::Error::new(unreachable)), ExitStatus::Unreachable);
+        assert_eq!(
+            ExitStatus::of_error(&anyhow::anyhow!("something")),
+            ExitStatus::Usage
+        );
+        let unreachable = AskError::Unreachable {
+            address: "n:1".parse().unwrap(),
+            why: "refused".to_owned(),
+        };
+        assert_eq!(
+            ExitStatus::of_error(&anyhow::Error::new(unreachable)),
+            ExitStatus::Unreachable
+        );
     }
 }

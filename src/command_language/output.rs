@@ -27,28 +27,43 @@ const OTHER_LINES: u16 = 6;
 impl OutputStyle {
     /// Returns the style that fits standard output now.
     pub fn for_stdout(format: OutputFormat) -> Self {
-        Self { format, style: terminal::stdout_style(), terminal_lines: terminal::stdout_lines() }
+        Self {
+            format,
+            style: terminal::stdout_style(),
+            terminal_lines: terminal::stdout_lines(),
+        }
     }
 
     /// Writes an answer and returns its exit status.
-    pub fn print(self, answer: &OperatorResponse, out: &mut impl Write) -> anyhow::Result<ExitStatus> {
+    pub fn print(
+        self,
+        answer: &OperatorResponse,
+        out: &mut impl Write,
+    ) -> anyhow::Result<ExitStatus> {
         out.write_all(self.render(answer)?.as_bytes())?;
         Ok(ExitStatus::of_answer(answer))
     }
 
     /// Returns how many rows of a list fit the terminal.
     pub(crate) fn rows(self) -> Option<u32> {
-        let (Some(lines), OutputFormat::Table) = (self.terminal_lines, self.format) else { return None };
+        let (Some(lines), OutputFormat::Table) = (self.terminal_lines, self.format) else {
+            return None;
+        };
         Some(u32::from(lines.saturating_sub(OTHER_LINES)).max(5))
     }
 
     pub(crate) fn new_token(self, person: &Person, token: &str) -> String {
         match self.format {
             OutputFormat::Table => format!(
-                "{token}\n\nThis is the new token of {person}, for all nodes. Tanist does not show it again.\n\
+                "{token}\n\
+                 \n\
+                 This is the new token of {person}, for all nodes. Tanist does not show it \
+                 again.\n\
                  To change what {person} may do: tanist people role NAME ROLE\n"
             ),
-            OutputFormat::Json => render::json::line("token", json!({ "person": person, "token": token })),
+            OutputFormat::Json => {
+                render::json::line("token", json!({ "person": person, "token": token }))
+            }
         }
     }
 
@@ -69,7 +84,8 @@ impl OutputStyle {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    // A doc comment here would become part of `--help` and make every help text three times as long.
+    // A doc comment here would become part of `--help` and make every help text three times as
+    // long.
     Table,
     Json,
 }

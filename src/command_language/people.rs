@@ -27,13 +27,18 @@ impl FromStr for PersonName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let name = || Self(Person(text.to_owned()));
-        is_valid_name(text).then(name).ok_or_else(|| format!("expected 1 to {NAME_CHARS_MAX} characters, such as olga"))
+        is_valid_name(text)
+            .then(name)
+            .ok_or_else(|| format!("expected 1 to {NAME_CHARS_MAX} characters, such as olga"))
     }
 }
 
 /// Returns the digest of a token. Tanist stores nothing else of it.
 pub fn digest(token: &str) -> String {
-    format!("{DIGEST_PREFIX}{}", hex::encode(Sha256::digest(token.trim())))
+    format!(
+        "{DIGEST_PREFIX}{}",
+        hex::encode(Sha256::digest(token.trim()))
+    )
 }
 
 /// Returns a new token, or `None` if the system has no random numbers.
@@ -43,7 +48,8 @@ pub fn create_token() -> Option<String> {
     Some(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(secret)))
 }
 
-/// Returns the request that makes this the only token of a person. `None` takes the present one away.
+/// Returns the request that makes this the only token of a person. `None` takes the present one
+/// away.
 pub fn token_request(person: Person, token: Option<&str>) -> RequestBody {
     set(&PersonSetting::Token(person), token.map(digest))
 }
@@ -54,6 +60,10 @@ pub fn role_request(person: Person, role: UserRole) -> RequestBody {
 }
 
 fn set(setting: &PersonSetting, value: Option<String>) -> RequestBody {
-    let request = ChangeRequest::TanistSetting { name: setting.name(), value, reason: None };
+    let request = ChangeRequest::TanistSetting {
+        name: setting.name(),
+        value,
+        reason: None,
+    };
     RequestBody::Change(ChangeCommand::propose(request))
 }

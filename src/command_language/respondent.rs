@@ -12,9 +12,15 @@ pub(crate) fn request_id() -> RequestId {
 
 /// Answers the requests of a conversation.
 pub(crate) trait Respondent: Send {
-    fn ask(&mut self, body: &RequestBody) -> impl Future<Output = Result<OperatorResponse, AskError>> + Send;
+    fn ask(
+        &mut self,
+        body: &RequestBody,
+    ) -> impl Future<Output = Result<OperatorResponse, AskError>> + Send;
 
-    /// Sends a request. If it is a change and Tanist only observes, returns what the change would do.
-    fn ask_or_preview(&mut self, body: &RequestBody)
-    -> impl Future<Output = Result<OperatorResponse, AskError>> + Send;
+    /// Sends a request. If it is a change and Tanist only observes, returns what the change would
+    /// do.
+    fn ask_or_preview(
+        &mut self,
+        body: &RequestBody,
+    ) -> impl Future<Output = Result<OperatorResponse, AskError>> + Send;
 }

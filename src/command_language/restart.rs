@@ -30,7 +30,8 @@ pub(super) struct RestartArguments {
 
 #[derive(Debug, Subcommand)]
 enum RestartSubcommand {
-    /// Go on with a restart that has stopped, or whose call has died (give the command and the options again)
+    /// Go on with a restart that has stopped, or whose call has died (give the command and the
+    /// options again)
     Resume(CallArguments),
     /// Show how far the newest restart is
     Status,
@@ -43,7 +44,8 @@ pub(crate) struct CallArguments {
     /// Run this shell command for each broker. {broker} stands for its node.id
     #[arg(long, required = true, value_parser = |text: &str| with_placeholder(text, "{broker}"))]
     pub(crate) command: Option<String>,
-    /// Run this one instead for controllers that are no brokers. {controller} stands for their node.id
+    /// Run this one instead for controllers that are no brokers. {controller} stands for their
+    /// node.id
     #[arg(long, value_name = "COMMAND", value_parser = |text: &str| with_placeholder(text, "{controller}"))]
     pub(crate) controller_command: Option<String>,
     /// Restart up to this many brokers together, if they share no partition
@@ -62,17 +64,25 @@ fn with_placeholder(command: &str, placeholder: &str) -> Result<String, String> 
     if command.contains(placeholder) {
         return Ok(command.to_owned());
     }
-    Err(format!("write {placeholder} where the ID belongs: 'ssh kafka-{placeholder} sudo systemctl restart kafka'"))
+    Err(format!(
+        "write {placeholder} where the ID belongs: 'ssh kafka-{placeholder} sudo systemctl \
+         restart kafka'"
+    ))
 }
 
 impl RestartArguments {
     pub(super) fn into_query(self) -> Query {
         let (start, arguments) = match self.subcommand {
             Some(RestartSubcommand::Status) => return Query::Single(RequestBody::RestartStatus),
-            Some(RestartSubcommand::Cancel) => return Query::Single(RequestBody::Restart(RestartCommand::Cancel)),
+            Some(RestartSubcommand::Cancel) => {
+                return Query::Single(RequestBody::Restart(RestartCommand::Cancel));
+            }
             Some(RestartSubcommand::Resume(arguments)) => (Start::Resume, arguments),
             None if self.all => (Start::Begin(None), self.call),
-            None => (Start::Begin(Some(self.processes.into_iter().collect())), self.call),
+            None => (
+                Start::Begin(Some(self.processes.into_iter().collect())),
+                self.call,
+            ),
         };
         Query::Restart(RestartCall { start, arguments })
     }
@@ -80,15 +90,27 @@ impl RestartArguments {
 
 impl CallArguments {
     pub(crate) fn options(&self) -> RestartOptions {
-        let interruption = if self.accept_interruption { Interruption::Accepted } else { Interruption::Forbidden };
-        RestartOptions { at_once_max: self.at_once, timeout: self.timeout, interruption }
+        let interruption = if self.accept_interruption {
+            Interruption::Accepted
+        } else {
+            Interruption::Forbidden
+        };
+        RestartOptions {
+            at_once_max: self.at_once,
+            timeout: self.timeout,
+            interruption,
+        }
     }
 
     pub(crate) fn command_for(&self, process: KafkaProcess) -> String {
         let id = process.id().to_string();
         match (process, &self.controller_command) {
             (KafkaProcess::Controller(_), Some(command)) => command.replace("{controller}", &id),
-            _ => self.command.as_deref().unwrap_or_default().replace("{broker}", &id),
+            _ => self
+                .command
+                .as_deref()
+                .unwrap_or_default()
+                .replace("{broker}", &id),
         }
     }
 
@@ -96,13 +118,21 @@ impl CallArguments {
     pub(crate) fn resume_command(&self) -> String {
         let timeout = humantime::format_duration(self.timeout).to_string();
         let options = [
-            self.command.as_deref().map(|command| format!(" --command {}", shell_word(command))),
-            self.controller_command.as_deref().map(|command| format!(" --controller-command {}", shell_word(command))),
+            self.command
+                .as_deref()
+                .map(|command| format!(" --command {}", shell_word(command))),
+            self.controller_command
+                .as_deref()
+                .map(|command| format!(" --controller-command {}", shell_word(command))),
             (1 < self.at_once).then(|| format!(" --at-once {}", self.at_once)),
             (timeout != TIMEOUT_DEFAULT).then(|| format!(" --timeout {}", shell_word(&timeout))),
-            self.accept_interruption.then(|| " --accept-interruption".to_owned()),
+            self.accept_interruption
+                .then(|| " --accept-interruption".to_owned()),
         ];
-        format!("tanist restart resume{}", options.into_iter().flatten().collect::<String>())
+        format!(
+            "tanist restart resume{}",
+            options.into_iter().flatten().collect::<String>()
+        )
     }
 }
 

@@ -1,4 +1,5 @@
-//! The arguments of `tanist demo` and `tanist simulate`: a scenario file, or a cluster with random faults.
+//! The arguments of `tanist demo` and `tanist simulate`: a scenario file, or a cluster with random
+//! faults.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use clap::Args;
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::RandomWorld;
 
-/// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and after the faults.
+/// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and
+/// after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -22,7 +24,8 @@ pub struct DemoArguments {
     /// Simulate this many partitions
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(4..=2000))]
     pub partitions: u32,
-    /// Use your language model for reviews and the chat, for example `http://localhost:11434/v1` (Ollama)
+    /// Use your language model for reviews and the chat, for example `http://localhost:11434/v1`
+    /// (Ollama)
     #[arg(long, value_name = "URL", requires = "llm_model")]
     pub llm_url: Option<String>,
     /// Name of that model
@@ -49,7 +52,12 @@ pub struct SimulateArguments {
     #[arg(long)]
     random: bool,
     /// Seed of the first random run; the same seed gives the same run
-    #[arg(long, default_value_t = 1, requires = "random", conflicts_with = "file")]
+    #[arg(
+        long,
+        default_value_t = 1,
+        requires = "random",
+        conflicts_with = "file"
+    )]
     seed: u64,
     /// Number of random runs; stops at the first failure
     #[arg(long, default_value_t = 1, conflicts_with = "file", value_parser = clap::value_parser!(u64).range(1..))]
@@ -69,7 +77,8 @@ pub struct SimulateArguments {
     /// Add this deliberate bug to Tanist, to see whether the checks find it
     #[arg(long, default_value = "none", requires = "random", conflicts_with = "file", value_parser = parse_injected_bug)]
     injected_bug: InjectedBug,
-    /// Report which check finds which deliberate bug, in the scenarios of this folder and in random runs
+    /// Report which check finds which deliberate bug, in the scenarios of this folder and in random
+    /// runs
     #[arg(long, value_name = "FOLDER", conflicts_with = "random")]
     injected_bugs: Option<PathBuf>,
     /// Write this report to a file
@@ -87,15 +96,29 @@ pub struct SimulateArguments {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Simulation {
     /// Run a scenario.
-    Scenario { file: PathBuf, output: ScenarioOutput },
+    Scenario {
+        file: PathBuf,
+        output: ScenarioOutput,
+    },
     /// Let a person break the cluster in real time.
     Demo(DemoArguments),
-    /// Run every injected bug until a check finds it: in the scenarios of `folder`, and in `seeds` random runs.
-    InjectedBugs { folder: PathBuf, seeds: u64, span: Duration, report: Option<PathBuf> },
+    /// Run every injected bug until a check finds it: in the scenarios of `folder`, and in `seeds`
+    /// random runs.
+    InjectedBugs {
+        folder: PathBuf,
+        seeds: u64,
+        span: Duration,
+        report: Option<PathBuf>,
+    },
     /// Print one complete random run.
     RandomTimeline(RandomWorld),
-    /// Inject random faults, beginning with the seed of `world`. `save` is the scenario file for a failed run.
-    Random { world: RandomWorld, seeds: u64, save: Option<PathBuf> },
+    /// Inject random faults, beginning with the seed of `world`. `save` is the scenario file for a
+    /// failed run.
+    Random {
+        world: RandomWorld,
+        seeds: u64,
+        save: Option<PathBuf>,
+    },
 }
 
 /// What to do with the output of a scenario.
@@ -119,10 +142,17 @@ impl SimulateArguments {
             };
             return Simulation::Scenario { file, output };
         }
-        let minutes = self.hours.map_or(self.minutes, |hours| hours.saturating_mul(60));
+        let minutes = self
+            .hours
+            .map_or(self.minutes, |hours| hours.saturating_mul(60));
         let span = Duration::from_secs(minutes.saturating_mul(60));
         if let Some(folder) = self.injected_bugs {
-            return Simulation::InjectedBugs { folder, seeds: self.seeds, span, report: self.report };
+            return Simulation::InjectedBugs {
+                folder,
+                seeds: self.seeds,
+                span,
+                report: self.report,
+            };
         }
         let world = RandomWorld {
             seed: self.seed,
@@ -134,12 +164,20 @@ impl SimulateArguments {
         if self.timeline {
             return Simulation::RandomTimeline(world);
         }
-        Simulation::Random { world, seeds: self.seeds, save: self.save }
+        Simulation::Random {
+            world,
+            seeds: self.seeds,
+            save: self.save,
+        }
     }
 }
 
 fn parse_injected_bug(text: &str) -> Result<InjectedBug, String> {
-    if text == "none" { Ok(InjectedBug::None) } else { text.parse().map_err(|error| format!("{error}")) }
+    if text == "none" {
+        Ok(InjectedBug::None)
+    } else {
+        text.parse().map_err(|error| format!("{error}"))
+    }
 }
 
 #[cfg(test)]
@@ -156,7 +194,9 @@ mod tests {
 
     fn error(words: &str) -> String {
         let line = Line::try_parse_from(words.split(' '));
-        line.map(|line| format!("{line:?}")).expect_err("it is refused").to_string()
+        line.map(|line| format!("{line:?}"))
+            .expect_err("it is refused")
+            .to_string()
     }
 
     #[test]
@@ -173,8 +213,15 @@ mod tests {
             let said = error(&format!("simulate {option} x.scn"));
             assert!(said.contains("cannot be used with"), "{option}: {said}");
         }
-        Line::try_parse_from(["simulate", "--random", "--seed", "3", "--injected-bug", "single-node-raft"])
-            .expect("a random world");
+        Line::try_parse_from([
+            "simulate",
+            "--random",
+            "--seed",
+            "3",
+            "--injected-bug",
+            "single-node-raft",
+        ])
+        .expect("a random world");
         Line::try_parse_from(["simulate", "x.scn"]).expect("a scenario");
         Line::try_parse_from(["simulate", "x.scn", "--no-summary"]).expect("its timeline alone");
         assert!(error("simulate x.scn --rewrite --no-summary").contains("cannot be used with"));

@@ -17,7 +17,10 @@ impl FromStr for Since {
             return Ok(Self(span));
         }
         let now_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
-        let at_ms = text.parse().ok().and_then(|moment| moment_ms(moment, now_ms));
+        let at_ms = text
+            .parse()
+            .ok()
+            .and_then(|moment| moment_ms(moment, now_ms));
         let at_ms = at_ms.ok_or_else(|| QuestionError::NoTime(text.to_owned()))?;
         Ok(Self(Duration::from_millis(now_ms.saturating_sub(at_ms))))
     }

@@ -4,18 +4,30 @@ use std::io::IsTerminal;
 
 use tanist_text::render::{Colour, Style};
 
-/// The width if standard output is not a terminal, in columns. A table fits into it, and so does an email.
+/// The width if standard output is not a terminal, in columns. A table fits into it, and so does an
+/// email.
 const DEFAULT_WIDTH_COLUMNS: u16 = 110;
 
-/// Returns plain text for files and pipes. For a terminal, returns its width, and colours unless `NO_COLOR` is set.
+/// Returns plain text for files and pipes. For a terminal, returns its width, and colours unless
+/// `NO_COLOR` is set.
 pub fn stdout_style() -> Style {
     if !std::io::stdout().is_terminal() {
         return Style::plain(DEFAULT_WIDTH_COLUMNS);
     }
-    let width = comfy_table::Table::new().width().filter(|width| 0 < *width).unwrap_or(DEFAULT_WIDTH_COLUMNS);
+    let width = comfy_table::Table::new()
+        .width()
+        .filter(|width| 0 < *width)
+        .unwrap_or(DEFAULT_WIDTH_COLUMNS);
     // See no-color.org: an empty value does not count.
     let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    Style { width, colour: if no_colour { Colour::Plain } else { Colour::Ansi } }
+    Style {
+        width,
+        colour: if no_colour {
+            Colour::Plain
+        } else {
+            Colour::Ansi
+        },
+    }
 }
 
 /// Returns whether a person types the input.
@@ -26,6 +38,9 @@ pub fn is_stdin() -> bool {
 /// Returns the height of the terminal, or `None` if standard output is not a terminal.
 pub fn stdout_lines() -> Option<u16> {
     let stdout = std::io::stdout();
-    let size = stdout.is_terminal().then(|| rustix::termios::tcgetwinsize(&stdout))?.ok()?;
+    let size = stdout
+        .is_terminal()
+        .then(|| rustix::termios::tcgetwinsize(&stdout))?
+        .ok()?;
     Some(size.ws_row).filter(|lines| 0 < *lines)
 }

@@ -20,11 +20,18 @@ pub struct HostPort {
 
 impl HostPort {
     pub fn new(host: &str, port: u16) -> Self {
-        Self { host: host.to_owned(), port }
+        Self {
+            host: host.to_owned(),
+            port,
+        }
     }
 
     pub fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        self.host == "localhost"
+            || self
+                .host
+                .parse::<IpAddr>()
+                .is_ok_and(|address| address.is_loopback())
     }
 }
 
@@ -44,8 +51,11 @@ impl FromStr for HostPort {
     fn from_str(text: &str) -> Result<Self, String> {
         let parse = || {
             let (host, port) = text.trim().rsplit_once(':')?;
-            let bracketed = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']'));
-            let is_host_char = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_');
+            let bracketed = host
+                .strip_prefix('[')
+                .and_then(|inner| inner.strip_suffix(']'));
+            let is_host_char =
+                |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_');
             let is_valid = match bracketed {
                 Some(address) => address.parse::<Ipv6Addr>().is_ok(),
                 None => !host.is_empty() && host.chars().all(is_host_char),
@@ -71,22 +81,33 @@ impl From<HostPort> for String {
     }
 }
 
-/// Like Kafka, one string with commas between the addresses. Kafka's clients ignore a protocol in front of an address, and
-/// empty entries.
+/// Like Kafka, one string with commas between the addresses. Kafka's clients ignore a protocol in
+/// front of an address, and empty entries.
 impl ListItem for HostPort {
     fn list_to_file(list: &[Self]) -> Json {
-        list.iter().map(HostPort::to_string).collect::<Vec<_>>().join(",").into()
+        list.iter()
+            .map(HostPort::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+            .into()
     }
 
     fn list_from_file(written: Json) -> Result<Vec<Self>, String> {
         let (text, mut list) = (String::from_file(written)?, Vec::new());
         for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
-            let address = entry.split_once("://").map_or(entry, |(_protocol, address)| address).parse()?;
+            let address = entry
+                .split_once("://")
+                .map_or(entry, |(_protocol, address)| address)
+                .parse()?;
             if !list.contains(&address) {
                 list.push(address);
             }
         }
-        if list.is_empty() { Err(format!("{text:?} is not a host with a port")) } else { Ok(list) }
+        if list.is_empty() {
+            Err(format!("{text:?} is not a host with a port"))
+        } else {
+            Ok(list)
+        }
     }
 }
 
@@ -96,8 +117,13 @@ mod tests {
 
     #[test]
     fn list_is_read_as_kafkas_clients_read_it() {
-        let read = |text: &str| HostPort::list_from_file(text.into()).map(|list| HostPort::list_to_file(&list));
-        assert_eq!(read("PLAINTEXT://a:9092, PLAINTEXT_HOST://a:9092,SSL://[::1]:1,"), Ok("a:9092,[::1]:1".into()));
+        let read = |text: &str| {
+            HostPort::list_from_file(text.into()).map(|list| HostPort::list_to_file(&list))
+        };
+        assert_eq!(
+            read("PLAINTEXT://a:9092, PLAINTEXT_HOST://a:9092,SSL://[::1]:1,"),
+            Ok("a:9092,[::1]:1".into())
+        );
         assert!(read(" , ").is_err() && read("PLAINTEXT://a").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! Turns the `client.properties` of a Kafka client into settings of Tanist, for `tanist config import`.
+//! Turns the `client.properties` of a Kafka client into settings of Tanist, for
+//! `tanist config import`.
 
 mod key_files;
 mod login_module;
@@ -20,8 +21,12 @@ use login_module::LoginOptions;
 /// Properties that can contain references such as `${env:NAME}` and that Tanist needs.
 const NEEDED_PREFIXES: [&str; 4] = ["bootstrap.", "security.protocol", "sasl.", "ssl."];
 
-const MECHANISMS: [SaslMechanism; 4] =
-    [SaslMechanism::Plain, SaslMechanism::ScramSha256, SaslMechanism::ScramSha512, SaslMechanism::OauthBearer];
+const MECHANISMS: [SaslMechanism; 4] = [
+    SaslMechanism::Plain,
+    SaslMechanism::ScramSha256,
+    SaslMechanism::ScramSha512,
+    SaslMechanism::OauthBearer,
+];
 
 /// Properties that name a Java class which takes part in the login.
 const LOGIN_CLASSES: [&str; 4] = [
@@ -88,46 +93,88 @@ struct Import<'a> {
 }
 
 /// Converts properties. The settings name files in `folder`, which must be an absolute path.
-pub fn import(content: &[u8], folder: &Path, sources: &Sources<'_>) -> Result<Imported, ImportError> {
+pub fn import(
+    content: &[u8],
+    folder: &Path,
+    sources: &Sources<'_>,
+) -> Result<Imported, ImportError> {
     let values = read_values(content, sources).map_err(|problems| ImportError { problems })?;
-    if !values.keys().any(|key| NEEDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix))) {
+    if !values
+        .keys()
+        .any(|key| NEEDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
+    {
         let problem = "the file has no setting of a Kafka client: give a file with lines such as \
                        security.protocol=SASL_SSL, not YAML";
-        return Err(ImportError { problems: vec![problem.to_owned()] });
+        return Err(ImportError {
+            problems: vec![problem.to_owned()],
+        });
     }
     let (used, files, to_do, problems) = (BTreeSet::new(), Vec::new(), Vec::new(), Vec::new());
-    let mut import = Import { values, used, sources, folder, files, to_do, problems };
+    let mut import = Import {
+        values,
+        used,
+        sources,
+        folder,
+        files,
+        to_do,
+        problems,
+    };
 
     let mut settings = import.addresses();
     let security = import.security();
     settings.push_str(&section_text(&security));
     if import.problems.is_empty() {
         let broken = security_rules(&security);
-        import.problems.extend(broken.into_iter().map(|(name, reason)| format!("{name}: {reason}")));
+        import.problems.extend(
+            broken
+                .into_iter()
+                .map(|(name, reason)| format!("{name}: {reason}")),
+        );
     }
     if !import.problems.is_empty() {
-        return Err(ImportError { problems: import.problems });
+        return Err(ImportError {
+            problems: import.problems,
+        });
     }
     import.explain_files();
-    let Import { values, used, files, to_do, .. } = import;
+    let Import {
+        values,
+        used,
+        files,
+        to_do,
+        ..
+    } = import;
     let is_ignored = |key: &String| !used.contains(key) && !key.starts_with("config.providers");
-    Ok(Imported { settings, files, ignored: values.into_keys().filter(is_ignored).collect(), to_do })
+    Ok(Imported {
+        settings,
+        files,
+        ignored: values.into_keys().filter(is_ignored).collect(),
+        to_do,
+    })
 }
 
 /// Reads the properties and replaces references in those that Tanist needs. Errors: all problems.
-fn read_values(content: &[u8], sources: &Sources<'_>) -> Result<BTreeMap<String, String>, Vec<String>> {
+fn read_values(
+    content: &[u8],
+    sources: &Sources<'_>,
+) -> Result<BTreeMap<String, String>, Vec<String>> {
     let mut values = properties::parse(content).map_err(|problem| vec![problem])?;
     let mut problems = Vec::new();
     for (key, value) in &mut values {
         if NEEDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             match properties::resolve(key, value, sources) {
-                // Kafka ignores space around a value, but not inside the quotation marks of sasl.jaas.config.
+                // Kafka ignores space around a value, but not inside the quotation marks of
+                // sasl.jaas.config.
                 Ok(resolved) => *value = resolved.trim().to_owned(),
                 Err(problem) => problems.push(problem),
             }
         }
     }
-    if problems.is_empty() { Ok(values) } else { Err(problems) }
+    if problems.is_empty() {
+        Ok(values)
+    } else {
+        Err(problems)
+    }
 }
 
 /// Prints the settings that differ from their defaults.
@@ -144,16 +191,24 @@ fn section_text(security: &ListenerSecurity) -> String {
 
 fn find_mechanism(name: Option<&str>) -> Result<SaslMechanism, String> {
     match name {
-        None => Err("sasl.mechanism is missing, which means Kerberos (GSSAPI) in Kafka. Tanist does not support \
-                     Kerberos: set sasl.mechanism to another mechanism of the listener, such as SCRAM-SHA-512"
-            .to_owned()),
-        Some("AWS_MSK_IAM") => Err("Tanist does not support AWS_MSK_IAM: turn on SASL/SCRAM for the MSK cluster, and \
-                                    use SCRAM-SHA-512 on port 9096"
-            .to_owned()),
-        Some(name) => MECHANISMS.into_iter().find(|mechanism| mechanism.name() == name).ok_or_else(|| {
-            let supported = MECHANISMS.map(SaslMechanism::name).join(", ");
-            format!("Tanist does not support sasl.mechanism = {name}: use one of {supported}")
-        }),
+        None => Err(
+            "sasl.mechanism is missing, which means Kerberos (GSSAPI) in Kafka. Tanist does not \
+             support Kerberos: set sasl.mechanism to another mechanism of the listener, such as \
+             SCRAM-SHA-512"
+                .to_owned(),
+        ),
+        Some("AWS_MSK_IAM") => Err(
+            "Tanist does not support AWS_MSK_IAM: turn on SASL/SCRAM for the MSK cluster, and \
+             use SCRAM-SHA-512 on port 9096"
+                .to_owned(),
+        ),
+        Some(name) => MECHANISMS
+            .into_iter()
+            .find(|mechanism| mechanism.name() == name)
+            .ok_or_else(|| {
+                let supported = MECHANISMS.map(SaslMechanism::name).join(", ");
+                format!("Tanist does not support sasl.mechanism = {name}: use one of {supported}")
+            }),
     }
 }
 
@@ -176,23 +231,35 @@ impl Import<'_> {
 
     fn add_file(&mut self, suffix: &str, content: String, description: String) -> PathBuf {
         let path = self.folder.join(format!("kafka{suffix}"));
-        self.files.push(NewFile { path: path.clone(), content, description });
+        self.files.push(NewFile {
+            path: path.clone(),
+            content,
+            description,
+        });
         path
     }
 
     /// Returns the setting with the addresses of the brokers.
     fn addresses(&mut self) -> String {
         let Some(addresses) = self.value("bootstrap.servers") else {
-            self.to_do.push("Set kafka.bootstrap.servers, because the file does not name the brokers.".into());
+            self.to_do.push(
+                "Set kafka.bootstrap.servers, because the file does not name the brokers.".into(),
+            );
             return "# kafka.bootstrap.servers = \"kafka-1:9092\"\n".to_owned();
         };
         let addresses = HostPort::list_from_file(addresses.into());
-        let addresses = addresses.map_err(|error| format!("bootstrap.servers: {error}: write it as HOST:PORT"));
-        format!("kafka.bootstrap.servers = {}\n", toml_text(&self.accept(addresses).unwrap_or_default().to_file()))
+        let addresses =
+            addresses.map_err(|error| format!("bootstrap.servers: {error}: write it as HOST:PORT"));
+        format!(
+            "kafka.bootstrap.servers = {}\n",
+            toml_text(&self.accept(addresses).unwrap_or_default().to_file())
+        )
     }
 
     fn security(&mut self) -> ListenerSecurity {
-        let name = self.value("security.protocol").map(|name| name.to_uppercase());
+        let name = self
+            .value("security.protocol")
+            .map(|name| name.to_uppercase());
         let protocol = match name.as_deref() {
             None | Some("PLAINTEXT") => SecurityProtocol::Plaintext,
             Some("SSL") => SecurityProtocol::Ssl,
@@ -200,11 +267,16 @@ impl Import<'_> {
             Some("SASL_SSL") => SecurityProtocol::SaslSsl,
             Some(other) => {
                 let known = "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
-                self.problems.push(format!("security.protocol = {other} does not exist in Kafka: use {known}"));
+                self.problems.push(format!(
+                    "security.protocol = {other} does not exist in Kafka: use {known}"
+                ));
                 return ListenerSecurity::default();
             }
         };
-        let mut security = ListenerSecurity { protocol, ..ListenerSecurity::default() };
+        let mut security = ListenerSecurity {
+            protocol,
+            ..ListenerSecurity::default()
+        };
         if protocol.uses_tls() {
             self.add_tls(&mut security);
         }
@@ -212,10 +284,15 @@ impl Import<'_> {
             let login = self.add_login(&mut security);
             self.accept(login);
         }
-        if name.is_none() && self.values.keys().any(|key| key.starts_with("sasl.") || key.starts_with("ssl.")) {
+        if name.is_none()
+            && self
+                .values
+                .keys()
+                .any(|key| key.starts_with("sasl.") || key.starts_with("ssl."))
+        {
             self.problems.push(
-                "security.protocol is missing, although the file has settings for TLS or a login: add \
-                 security.protocol=SASL_SSL, or the protocol of your listener"
+                "security.protocol is missing, although the file has settings for TLS or a \
+                 login: add security.protocol=SASL_SSL, or the protocol of your listener"
                     .into(),
             );
         }
@@ -225,10 +302,13 @@ impl Import<'_> {
     fn add_tls(&mut self, security: &mut ListenerSecurity) {
         for key in ["ssl.protocol", "ssl.enabled.protocols"] {
             let versions = self.value(key).unwrap_or_else(|| "TLS".to_owned());
-            if !versions.split(',').any(|version| matches!(version.trim(), "TLS" | "TLSv1.2" | "TLSv1.3")) {
+            if !versions
+                .split(',')
+                .any(|version| matches!(version.trim(), "TLS" | "TLSv1.2" | "TLSv1.3"))
+            {
                 self.problems.push(format!(
-                    "{key} = {versions} allows only versions that are not secure: let the listener accept TLSv1.2 or \
-                     TLSv1.3, and correct {key}"
+                    "{key} = {versions} allows only versions that are not secure: let the \
+                     listener accept TLSv1.2 or TLSv1.3, and correct {key}"
                 ));
             }
         }
@@ -239,20 +319,28 @@ impl Import<'_> {
 
         let check = "ssl.endpoint.identification.algorithm";
         // Java turns the check off with an empty value, and librdkafka with "none".
-        let is_off = self.values.get(check).is_some_and(|name| name.is_empty() || name == "none");
+        let is_off = self
+            .values
+            .get(check)
+            .is_some_and(|name| name.is_empty() || name == "none");
         self.value(check);
         if is_off {
             security.tls_verify_hostname = false;
             self.to_do.push(
-                "Remove tls.verify_hostname = false as soon as the brokers' certificates contain their host names. \
-                 Until then, everybody with a certificate of the same authority can pretend to be a broker."
+                "Remove tls.verify_hostname = false as soon as the brokers' certificates contain \
+                 their host names. Until then, everybody with a certificate of the same authority \
+                 can pretend to be a broker."
                     .into(),
             );
         }
-        if self.value("enable.ssl.certificate.verification").is_some_and(|value| value == "false") {
+        if self
+            .value("enable.ssl.certificate.verification")
+            .is_some_and(|value| value == "false")
+        {
             self.to_do.push(
-                "Set tls.ca to the certificate of the brokers' authority if it is not public. Tanist always checks the \
-                 certificates, although enable.ssl.certificate.verification is false."
+                "Set tls.ca to the certificate of the brokers' authority if it is not public. \
+                 Tanist always checks the certificates, although \
+                 enable.ssl.certificate.verification is false."
                     .into(),
             );
         }
@@ -260,10 +348,21 @@ impl Import<'_> {
 
     /// Returns the file with the certificates that Tanist trusts.
     fn authorities(&mut self) -> Result<Option<PathBuf>, String> {
-        let keys = ["ssl.truststore.certificates", "ssl.ca.pem", "ssl.truststore.location", "ssl.ca.location"];
-        let Some((origin, blocks)) = self.blocks(&keys, Wanted::TrustedCertificates)? else { return Ok(None) };
+        let keys = [
+            "ssl.truststore.certificates",
+            "ssl.ca.pem",
+            "ssl.truststore.location",
+            "ssl.ca.location",
+        ];
+        let Some((origin, blocks)) = self.blocks(&keys, Wanted::TrustedCertificates)? else {
+            return Ok(None);
+        };
         let (certificates, owners) = key_files::certificates(&origin, &blocks)?;
-        Ok(Some(self.add_file("-ca.crt", certificates, format!("trusted certificates of {owners}"))))
+        Ok(Some(self.add_file(
+            "-ca.crt",
+            certificates,
+            format!("trusted certificates of {owners}"),
+        )))
     }
 
     /// Returns the files with Tanist's own certificate and its key.
@@ -274,65 +373,100 @@ impl Import<'_> {
             "ssl.certificate.pem",
             "ssl.keystore.location",
         ];
-        let key_keys = ["ssl.key.location", "ssl.keystore.key", "ssl.key.pem", "ssl.keystore.location"];
+        let key_keys = [
+            "ssl.key.location",
+            "ssl.keystore.key",
+            "ssl.key.pem",
+            "ssl.keystore.location",
+        ];
         let certificate = self.blocks(&certificate_keys, Wanted::KeyWithCertificates)?;
         let key = self.blocks(&key_keys, Wanted::KeyWithCertificates)?;
         let ((certificate_origin, certificate), (key_origin, key)) = match (certificate, key) {
             (None, None) => return Ok(None),
             (Some(certificate), Some(key)) => (certificate, key),
             (Some((origin, _)), None) => {
-                return Err(format!("{origin} contains a certificate, but its key is missing: set ssl.key.location"));
+                return Err(format!(
+                    "{origin} contains a certificate, but its key is missing: set ssl.key.location"
+                ));
             }
             (None, Some((origin, _))) => {
                 return Err(format!(
-                    "{origin} contains a key, but its certificate is missing: set ssl.certificate.location"
+                    "{origin} contains a key, but its certificate is missing: set \
+                     ssl.certificate.location"
                 ));
             }
         };
         let (certificates, owners) = key_files::certificates(&certificate_origin, &certificate)?;
         let key = key_files::private_key(&key_origin, &key)?;
-        let certificate_file = self.add_file(".crt", certificates, format!("certificate of {owners}"));
-        Ok(Some((certificate_file, self.add_file(".key", key, "private key of this certificate".to_owned()))))
+        let certificate_file =
+            self.add_file(".crt", certificates, format!("certificate of {owners}"));
+        Ok(Some((
+            certificate_file,
+            self.add_file(".key", key, "private key of this certificate".to_owned()),
+        )))
     }
 
-    /// Returns the certificates and keys in the first of these properties that is set, and where they were.
-    fn blocks(&mut self, keys: &[&str], wanted: Wanted) -> Result<Option<(String, Vec<Block>)>, String> {
-        let Some((key, value)) = self.first(keys) else { return Ok(None) };
+    /// Returns the certificates and keys in the first of these properties that is set, and where
+    /// they were.
+    fn blocks(
+        &mut self,
+        keys: &[&str],
+        wanted: Wanted,
+    ) -> Result<Option<(String, Vec<Block>)>, String> {
+        let Some((key, value)) = self.first(keys) else {
+            return Ok(None);
+        };
         let Some(store) = key.strip_suffix(".location") else {
             return Ok(Some((key.to_owned(), key_files::parse_pem(&value))));
         };
-        let content = (self.sources.file)(Path::new(&value))
-            .map_err(|error| format!("cannot read {value} ({error}): correct {key} or the file's permissions"))?;
+        let content = (self.sources.file)(Path::new(&value)).map_err(|error| {
+            format!("cannot read {value} ({error}): correct {key} or the file's permissions")
+        })?;
         let store_property = format!("{store}.password");
-        let password = Password { value: self.value(&store_property).unwrap_or_default(), property: store_property };
+        let password = Password {
+            value: self.value(&store_property).unwrap_or_default(),
+            property: store_property,
+        };
         let property = "ssl.key.password";
         let key_password = Password {
             property: property.to_owned(),
-            value: self.value(property).unwrap_or_else(|| password.value.clone()),
+            value: self
+                .value(property)
+                .unwrap_or_else(|| password.value.clone()),
         };
-        let blocks = key_files::read_store(key, &value, &content, &password, &key_password, wanted)?;
+        let blocks =
+            key_files::read_store(key, &value, &content, &password, &key_password, wanted)?;
         Ok(Some((value, blocks)))
     }
 
     fn add_login(&mut self, security: &mut ListenerSecurity) -> Result<(), String> {
-        let name = self.first(&["sasl.mechanism", "sasl.mechanisms"]).map(|(_, name)| name);
+        let name = self
+            .first(&["sasl.mechanism", "sasl.mechanisms"])
+            .map(|(_, name)| name);
         let mechanism = find_mechanism(name.as_deref())?;
         for key in LOGIN_CLASSES {
             let class = self.value(key).unwrap_or_default();
             let short_name = class.rsplit('.').next().unwrap_or_default();
             if !class.is_empty() && !KNOWN_LOGIN_CLASSES.contains(&short_name) {
                 return Err(format!(
-                    "{key} names {class}, which Tanist cannot run: create a user for Tanist that logs in with a \
-                     password, and remove {key}"
+                    "{key} names {class}, which Tanist cannot run: create a user for Tanist that \
+                     logs in with a password, and remove {key}"
                 ));
             }
         }
-        let module =
-            self.value("sasl.jaas.config").as_deref().map(login_module::parse).transpose()?.unwrap_or_default();
-        if module.get("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        let module = self
+            .value("sasl.jaas.config")
+            .as_deref()
+            .map(login_module::parse)
+            .transpose()?
+            .unwrap_or_default();
+        if module
+            .get("tokenauth")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        {
             return Err(
-                "sasl.jaas.config contains a delegation token (tokenauth), which Tanist does not support because it \
-                 expires: create a SCRAM user for Tanist and use its password"
+                "sasl.jaas.config contains a delegation token (tokenauth), which Tanist does not \
+                 support because it expires: create a SCRAM user for Tanist and use its password"
                     .to_owned(),
             );
         }
@@ -343,14 +477,17 @@ impl Import<'_> {
         let user = self.login_option(&module, "username", &["sasl.username"]);
         let password = self.login_option(&module, "password", &["sasl.password"]);
         let (Some(user), Some(password)) = (user, password) else {
-            return Err("the user name or the password is missing: add both to sasl.jaas.config. If Java reads them \
-                        from another file (java.security.auth.login.config), copy the entry KafkaClient from there"
-                .to_owned());
+            return Err(
+                "the user name or the password is missing: add both to sasl.jaas.config. If Java \
+                 reads them from another file (java.security.auth.login.config), copy the entry \
+                 KafkaClient from there"
+                    .to_owned(),
+            );
         };
         if mechanism == SaslMechanism::Plain && !security.protocol.uses_tls() {
             self.to_do.push(
-                "Use SASL_SSL if the brokers offer it. With SASL_PLAINTEXT and PLAIN, anybody in the network can read \
-                 the password."
+                "Use SASL_SSL if the brokers offer it. With SASL_PLAINTEXT and PLAIN, anybody in \
+                 the network can read the password."
                     .into(),
             );
         }
@@ -358,40 +495,61 @@ impl Import<'_> {
         Ok(())
     }
 
-    fn add_oauth(&mut self, module: &LoginOptions, security: &mut ListenerSecurity) -> Result<(), String> {
+    fn add_oauth(
+        &mut self,
+        module: &LoginOptions,
+        security: &mut ListenerSecurity,
+    ) -> Result<(), String> {
         let url = self.value("sasl.oauthbearer.token.endpoint.url").ok_or(
-            "sasl.oauthbearer.token.endpoint.url is missing: set it to the address at which the identity provider \
-             issues tokens",
+            "sasl.oauthbearer.token.endpoint.url is missing: set it to the address at which the \
+             identity provider issues tokens",
         )?;
         security.oauth_scope = self.login_option(module, "scope", &["sasl.oauthbearer.scope"]);
-        security.oauth_urlencode =
-            self.value("sasl.oauthbearer.header.urlencode").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let extensions = module
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix("extension_")?.to_owned(), value.clone())));
+        security.oauth_urlencode = self
+            .value("sasl.oauthbearer.header.urlencode")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let extensions = module.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("extension_")?.to_owned(), value.clone()))
+        });
         security.oauth_extensions = extensions.collect();
         // librdkafka's form: a=1,b=2
-        for pair in self.value("sasl.oauthbearer.extensions").iter().flat_map(|text| text.split(',')) {
-            let (name, value) = pair
-                .split_once('=')
-                .ok_or("sasl.oauthbearer.extensions is not valid: write it as NAME=VALUE,NAME=VALUE")?;
-            security.oauth_extensions.insert(name.trim().to_owned(), value.trim().to_owned());
+        for pair in self
+            .value("sasl.oauthbearer.extensions")
+            .iter()
+            .flat_map(|text| text.split(','))
+        {
+            let (name, value) = pair.split_once('=').ok_or(
+                "sasl.oauthbearer.extensions is not valid: write it as NAME=VALUE,NAME=VALUE",
+            )?;
+            security
+                .oauth_extensions
+                .insert(name.trim().to_owned(), value.trim().to_owned());
         }
-        if module.keys().any(|name| name.starts_with("ssl.truststore.")) {
+        if module
+            .keys()
+            .any(|name| name.starts_with("ssl.truststore."))
+        {
             self.to_do.push(
-                "Set oauth.tls.ca to a PEM file with the certificate of the identity provider's authority. Tanist does \
-                 not import the truststore in sasl.jaas.config."
+                "Set oauth.tls.ca to a PEM file with the certificate of the identity provider's \
+                 authority. Tanist does not import the truststore in sasl.jaas.config."
                     .into(),
             );
         }
         if !url.starts_with("file:") {
-            let id_keys = ["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"];
-            let secret_keys = ["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
+            let id_keys = [
+                "sasl.oauthbearer.client.credentials.client.id",
+                "sasl.oauthbearer.client.id",
+            ];
+            let secret_keys = [
+                "sasl.oauthbearer.client.credentials.client.secret",
+                "sasl.oauthbearer.client.secret",
+            ];
             let id = self.login_option(module, "clientId", &id_keys);
             let secret = self.login_option(module, "clientSecret", &secret_keys);
             let (Some(id), Some(secret)) = (id, secret) else {
                 return Err(
-                    "the client ID or its secret is missing: add clientId and clientSecret to sasl.jaas.config"
+                    "the client ID or its secret is missing: add clientId and clientSecret to \
+                     sasl.jaas.config"
                         .to_owned(),
                 );
             };
@@ -401,23 +559,34 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Returns a part of the login. As in Kafka, properties of their own take precedence over `sasl.jaas.config`.
+    /// Returns a part of the login. As in Kafka, properties of their own take precedence over
+    /// `sasl.jaas.config`.
     fn login_option(&mut self, module: &LoginOptions, name: &str, keys: &[&str]) -> Option<String> {
-        self.first(keys).map(|(_, value)| value).or_else(|| module.get(name).cloned())
+        self.first(keys)
+            .map(|(_, value)| value)
+            .or_else(|| module.get(name).cloned())
     }
 
     fn add_user(&mut self, security: &mut ListenerSecurity, user: String, password: String) {
-        security.sasl_password_file = Some(self.add_file(".password", password, format!("password of {user}")));
+        security.sasl_password_file =
+            Some(self.add_file(".password", password, format!("password of {user}")));
         security.sasl_user = Some(user);
     }
 
     fn explain_files(&mut self) {
-        let paths: Vec<String> = self.files.iter().map(|file| file.path.display().to_string()).collect();
+        let paths: Vec<String> = self
+            .files
+            .iter()
+            .map(|file| file.path.display().to_string())
+            .collect();
         if !paths.is_empty() {
-            self.to_do.push(format!("Let the user who runs Tanist read the files: chown tanist {}", paths.join(" ")));
+            self.to_do.push(format!(
+                "Let the user who runs Tanist read the files: chown tanist {}",
+                paths.join(" ")
+            ));
             self.to_do.push(
-                "Replace the files when a password or a certificate changes, because they are copies. To do so, run the \
-                 command again with --force."
+                "Replace the files when a password or a certificate changes, because they are \
+                 copies. To do so, run the command again with --force."
                     .into(),
             );
         }

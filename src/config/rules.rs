@@ -14,7 +14,15 @@ use super::sections::{BROKERS_SECURITY, ListenerSecurity, Settings};
 
 /// Returns the name of a setting for each broken rule, and what to do.
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
-    let Settings { node, peers, alerts, llm, api, http, .. } = settings;
+    let Settings {
+        node,
+        peers,
+        alerts,
+        llm,
+        api,
+        http,
+        ..
+    } = settings;
     let ids: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
@@ -22,42 +30,83 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
     let llm_url_problem = llm.url.as_deref().and_then(url_problem);
     // The page may have no certificate, because an SSH tunnel can lead to it.
-    let public_url_problem = api.public_url.as_deref().and_then(url_problem).filter(|problem| *problem != PLAIN_HTTP);
+    let public_url_problem = api
+        .public_url
+        .as_deref()
+        .and_then(url_problem)
+        .filter(|problem| *problem != PLAIN_HTTP);
     let issuer_problem = api.oidc_issuer.as_deref().and_then(url_problem);
     let pagerduty_url_problem = url_problem(&alerts.pagerduty_url);
-    // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header "Authorization" is.
+    // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header
+    // "Authorization" is.
     let needs_https = alerts.alertmanager_authorization_file.is_some();
-    let mut alertmanager_problems = alerts.alertmanager_urls.iter().filter_map(|url| url_problem(url));
-    let alertmanager_problem = alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
+    let mut alertmanager_problems = alerts
+        .alertmanager_urls
+        .iter()
+        .filter_map(|url| url_problem(url));
+    let alertmanager_problem =
+        alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
     let rules = [
         (
             !is_single && !is_trio,
             "peers",
             "list all three nodes, each with a different address and a different id from 1",
         ),
-        (!is_single && !ids.contains(&node.id), "node.id", "no entry of peers has this id: add this node"),
-        (is_single && node.id == NodeId(0), "node.id", "must be at least 1"),
+        (
+            !is_single && !ids.contains(&node.id),
+            "node.id",
+            "no entry of peers has this id: add this node",
+        ),
+        (
+            is_single && node.id == NodeId(0),
+            "node.id",
+            "must be at least 1",
+        ),
         (
             is_single && settings.policy.mode != Mode::Observe,
             "act.mode",
             "a single node can only observe: list three nodes in peers, or remove this setting",
         ),
-        (matches!(api_tls, 1 | 2), "api.tls.cert", "set api.tls.cert, api.tls.key and api.tls.ca, or none of them"),
-        (http.tls && api_tls == 0, "http.tls", "needs api.tls.cert, api.tls.key and api.tls.ca"),
+        (
+            matches!(api_tls, 1 | 2),
+            "api.tls.cert",
+            "set api.tls.cert, api.tls.key and api.tls.ca, or none of them",
+        ),
+        (
+            http.tls && api_tls == 0,
+            "http.tls",
+            "needs api.tls.cert, api.tls.key and api.tls.ca",
+        ),
         (
             api.oidc_issuer.is_some() != api.oidc_client_id.is_some(),
             "api.oidc.issuer",
             "set both api.oidc.issuer and api.oidc.client_id, or neither",
         ),
-        (issuer_problem.is_some(), "api.oidc.issuer", issuer_problem.unwrap_or_default()),
-        (public_url_problem.is_some(), "api.public_url", public_url_problem.unwrap_or_default()),
-        (llm.url.is_some() != llm.model.is_some(), "llm.url", "set both llm.url and llm.model, or neither"),
+        (
+            issuer_problem.is_some(),
+            "api.oidc.issuer",
+            issuer_problem.unwrap_or_default(),
+        ),
+        (
+            public_url_problem.is_some(),
+            "api.public_url",
+            public_url_problem.unwrap_or_default(),
+        ),
+        (
+            llm.url.is_some() != llm.model.is_some(),
+            "llm.url",
+            "set both llm.url and llm.model, or neither",
+        ),
         (
             llm.url.is_none() && !settings.policy.llm.rules.is_empty(),
             "llm.rules",
             "only a language model can check them: set llm.url and llm.model",
         ),
-        (llm_url_problem.is_some(), "llm.url", llm_url_problem.unwrap_or_default()),
+        (
+            llm_url_problem.is_some(),
+            "llm.url",
+            llm_url_problem.unwrap_or_default(),
+        ),
         (
             alerts.slack_token_file.is_some() != alerts.slack_channel.is_some(),
             "alerts.slack.token_file",
@@ -73,8 +122,16 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             "alerts.webhook.url_file",
             "set both alerts.webhook.url_file and alerts.webhook.secret_file, or neither",
         ),
-        (pagerduty_url_problem.is_some(), "alerts.pagerduty.url", pagerduty_url_problem.unwrap_or_default()),
-        (alertmanager_problem.is_some(), "alerts.alertmanager.urls", alertmanager_problem.unwrap_or_default()),
+        (
+            pagerduty_url_problem.is_some(),
+            "alerts.pagerduty.url",
+            pagerduty_url_problem.unwrap_or_default(),
+        ),
+        (
+            alertmanager_problem.is_some(),
+            "alerts.alertmanager.urls",
+            alertmanager_problem.unwrap_or_default(),
+        ),
     ];
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
     broken
@@ -84,8 +141,16 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
 }
 
 pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'static str)> {
-    let ListenerSecurity { protocol, tls_ca, tls_cert, tls_key, sasl_mechanism, sasl_user, sasl_password_file, .. } =
-        security;
+    let ListenerSecurity {
+        protocol,
+        tls_ca,
+        tls_cert,
+        tls_key,
+        sasl_mechanism,
+        sasl_user,
+        sasl_password_file,
+        ..
+    } = security;
     let has_tls_files = count_files([tls_ca, tls_cert, tls_key]) != 0;
     let has_user = sasl_mechanism.is_some() || sasl_user.is_some() || sasl_password_file.is_some();
     let uses_oauth = *sasl_mechanism == Some(SaslMechanism::OauthBearer);
@@ -94,31 +159,61 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
     let needs_user = sasl_mechanism.is_some() && !reads_token;
     let token_url_problem = token_url.filter(|_| !reads_token).and_then(url_problem);
     let rules = [
-        (has_tls_files && !protocol.uses_tls(), "protocol", "the tls settings need the protocol SSL or SASL_SSL"),
+        (
+            has_tls_files && !protocol.uses_tls(),
+            "protocol",
+            "the tls settings need the protocol SSL or SASL_SSL",
+        ),
         (
             has_user && !protocol.uses_sasl(),
             "protocol",
             "the sasl settings need the protocol SASL_SSL or SASL_PLAINTEXT",
         ),
-        (tls_cert.is_some() != tls_key.is_some(), "tls.cert", "set both tls.cert and tls.key, or neither"),
+        (
+            tls_cert.is_some() != tls_key.is_some(),
+            "tls.cert",
+            "set both tls.cert and tls.key, or neither",
+        ),
         (
             protocol.uses_sasl() && sasl_mechanism.is_none(),
             "sasl.mechanism",
             "must be set: use the mechanism that the listener offers, such as \"SCRAM-SHA-512\"",
         ),
-        (needs_user && sasl_user.is_none(), "sasl.user", "must be set for this mechanism"),
-        (needs_user && sasl_password_file.is_none(), "sasl.password_file", "must be set for this mechanism"),
+        (
+            needs_user && sasl_user.is_none(),
+            "sasl.user",
+            "must be set for this mechanism",
+        ),
+        (
+            needs_user && sasl_password_file.is_none(),
+            "sasl.password_file",
+            "must be set for this mechanism",
+        ),
         (
             sasl_user.as_ref().is_some_and(|user| !user.is_ascii()),
             "sasl.user",
             "Kafka accepts only ASCII characters in user names",
         ),
-        (uses_oauth && token_url.is_none(), "oauth.token_url", "must be set for the mechanism OAUTHBEARER"),
-        (!uses_oauth && token_url.is_some(), "oauth.token_url", "needs the mechanism OAUTHBEARER"),
-        (token_url_problem.is_some(), "oauth.token_url", token_url_problem.unwrap_or_default()),
+        (
+            uses_oauth && token_url.is_none(),
+            "oauth.token_url",
+            "must be set for the mechanism OAUTHBEARER",
+        ),
+        (
+            !uses_oauth && token_url.is_some(),
+            "oauth.token_url",
+            "needs the mechanism OAUTHBEARER",
+        ),
+        (
+            token_url_problem.is_some(),
+            "oauth.token_url",
+            token_url_problem.unwrap_or_default(),
+        ),
     ];
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-    broken.map(|(_, key, reason)| (format!("{BROKERS_SECURITY}.{key}"), reason)).collect()
+    broken
+        .map(|(_, key, reason)| (format!("{BROKERS_SECURITY}.{key}"), reason))
+        .collect()
 }
 
 fn count_files(files: [&Option<PathBuf>; 3]) -> usize {
@@ -127,12 +222,17 @@ fn count_files(files: [&Option<PathBuf>; 3]) -> usize {
 
 const PLAIN_HTTP: &str = "http is only allowed on this machine: use https";
 
-/// Checks the URL of a server. The reason does not contain the URL, because it may contain a password.
+/// Checks the URL of a server. The reason does not contain the URL, because it may contain a
+/// password.
 fn url_problem(url: &str) -> Option<&'static str> {
     let url: Uri = url.parse().unwrap_or_default();
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     match url.scheme_str() {
-        Some("http" | "https") if url.authority().is_some_and(|authority| authority.as_str().contains('@')) => {
+        Some("http" | "https")
+            if url
+                .authority()
+                .is_some_and(|authority| authority.as_str().contains('@')) =>
+        {
             Some("must not contain a user or a password")
         }
         Some("https") => None,

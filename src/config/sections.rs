@@ -1,4 +1,5 @@
-//! The settings that change no decision, and the list of all sections. `decide::policy` defines the other settings.
+//! The settings that change no decision, and the list of all sections. `decide::policy` defines the
+//! other settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -79,8 +80,11 @@ impl SecurityProtocol {
     }
 }
 
-/// What an identity provider knows about a person, and what Tanist uses as the name (OpenID Connect Core 1.0, section 5.1).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
+/// What an identity provider knows about a person, and what Tanist uses as the name (OpenID Connect
+/// Core 1.0, section 5.1).
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum PersonClaim {
@@ -99,7 +103,10 @@ An empty list, [], means a single node. It needs no certificates, and can only o
 impl Settings {
     /// Returns the settings that answers to questions depend on.
     pub fn answer_settings(&self) -> AnswerSettings {
-        AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
+        AnswerSettings {
+            log_end_age_max: self.policy.limits.log_end_age_max,
+            replicas_min: self.risks.replicas_min,
+        }
     }
 
     /// Returns whether this node runs alone. Nobody can confirm what it sees, so it only observes.
@@ -109,7 +116,11 @@ impl Settings {
 
     /// Returns the IDs of all nodes, including this one.
     pub fn node_ids(&self) -> BTreeSet<NodeId> {
-        self.peers.iter().map(|peer| peer.id).chain([self.node.id]).collect()
+        self.peers
+            .iter()
+            .map(|peer| peer.id)
+            .chain([self.node.id])
+            .collect()
     }
 
     /// Returns the other two entries of `peers`.
@@ -117,17 +128,36 @@ impl Settings {
         self.peers.iter().filter(|peer| peer.id != self.node.id)
     }
 
-    /// Returns where people reach the other nodes from other machines, if they can. All nodes have the same HTTP port.
+    /// Returns where people reach the other nodes from other machines, if they can. All nodes have
+    /// the same HTTP port.
     pub fn other_nodes(&self) -> impl Iterator<Item = (NodeId, HostPort)> {
         let is_open = self.http.tls && !self.http.listen.ip().is_loopback();
-        let own = self.peers.iter().find(|peer| peer.id == self.node.id).map(|peer| &peer.address.host);
-        let others = self.peers.iter().filter(move |peer| is_open && Some(&peer.address.host) != own);
-        others.map(|peer| (peer.id, HostPort { port: self.http.listen.port(), ..peer.address.clone() }))
+        let own = self
+            .peers
+            .iter()
+            .find(|peer| peer.id == self.node.id)
+            .map(|peer| &peer.address.host);
+        let others = self
+            .peers
+            .iter()
+            .filter(move |peer| is_open && Some(&peer.address.host) != own);
+        others.map(|peer| {
+            (
+                peer.id,
+                HostPort {
+                    port: self.http.listen.port(),
+                    ..peer.address.clone()
+                },
+            )
+        })
     }
 
     /// Returns the default settings, with examples for required ones: three nodes on one machine.
     pub fn example() -> Self {
-        let peer = |id, port| Peer { id: NodeId(id), address: HostPort::new("127.0.0.1", port) };
+        let peer = |id, port| Peer {
+            id: NodeId(id),
+            address: HostPort::new("127.0.0.1", port),
+        };
         Self {
             node: NodeSection::default(),
             peers: vec![peer(1, 7401), peer(2, 7411), peer(3, 7421)],
@@ -150,8 +180,14 @@ impl Settings {
         if let Some(address) = self.node.listen {
             return address;
         }
-        let own = self.peers.iter().find(|peer| peer.id == self.node.id).or(self.peers.first());
-        let Some(Peer { address, .. }) = own else { return SocketAddr::from(([127, 0, 0, 1], 7401)) };
+        let own = self
+            .peers
+            .iter()
+            .find(|peer| peer.id == self.node.id)
+            .or(self.peers.first());
+        let Some(Peer { address, .. }) = own else {
+            return SocketAddr::from(([127, 0, 0, 1], 7401));
+        };
         let ip = match address.host.parse::<IpAddr>() {
             Ok(ip) if address.is_loopback() => ip,
             Err(_) if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),
@@ -193,23 +229,25 @@ settings! {
     pub struct NodeSection {
         /// ID of this node in `peers`.
         id: NodeId, required NodeId(1);
-        /// Directory on a local disk, only for this node. All nodes pause while it contains a file named PAUSE.
+        /// Directory on a local disk, only for this node. All nodes pause while it contains a file
+        /// named PAUSE.
         data_dir: PathBuf, default PathBuf::from("/var/lib/tanist");
-        /// Address at which this node accepts connections from the other two, if it differs from its address in `peers`,
-        /// for example behind NAT. Usually, the node uses the port in `peers` on all its network interfaces.
+        /// Address at which this node accepts connections from the other two, if it differs from
+        /// its address in `peers`, for example behind NAT. Usually, the node uses the port in
+        /// `peers` on all its network interfaces.
         listen: Option<SocketAddr>, optional "0.0.0.0:7401";
-        /// The nodes log in to each other with certificates, which `tanist node certificates` creates. This one must be valid
-        /// for the DNS name node-1 if the node has the ID 1 (PEM).
+        /// The nodes log in to each other with certificates, which `tanist node certificates`
+        /// creates. This one must be valid for the DNS name node-1 if the node has the ID 1 (PEM).
         tls_cert as "tls.cert": PathBuf, default PathBuf::from("/etc/tanist/node.crt");
         /// Private key of this certificate (PEM).
         tls_key as "tls.key": PathBuf, default PathBuf::from("/etc/tanist/node.key");
         /// Certificate of the authority that signed the certificates of all three nodes (PEM).
         tls_ca as "tls.ca": PathBuf, default PathBuf::from("/etc/tanist/ca.crt");
-        /// Brokers that run on the same machine as this node. It does not vote on them, because it would fail together
-        /// with them.
+        /// Brokers that run on the same machine as this node. It does not vote on them, because it
+        /// would fail together with them.
         shares_host_with: BTreeSet<BrokerId>, default BTreeSet::new();
-        /// ID of the Kafka cluster, so that a wrong address in kafka.bootstrap.servers cannot tie this node to another
-        /// one. If it is not set, `tanist node init` asks the brokers for it.
+        /// ID of the Kafka cluster, so that a wrong address in kafka.bootstrap.servers cannot tie
+        /// this node to another one. If it is not set, `tanist node init` asks the brokers for it.
         cluster: Option<ClusterId>, optional "MkU3OEVBNTcwNTJENDM2Qg";
     }
 }
@@ -217,7 +255,8 @@ settings! {
 settings! {
     /// How this node connects to Kafka. Keys with dots are Kafka's own names.
     pub struct KafkaSection {
-        /// Brokers to connect to first, as in a Kafka client. Use the listener of your clients: Tanist judges brokers by it.
+        /// Brokers to connect to first, as in a Kafka client. Use the listener of your clients:
+        /// Tanist judges brokers by it.
         bootstrap_servers as "bootstrap.servers": Vec<HostPort>, required vec![HostPort::new("localhost", 9092)];
     }
 }
@@ -225,18 +264,19 @@ settings! {
 settings! {
     /// How this node logs in to the brokers.
     pub struct ListenerSecurity {
-        /// Protocol of the listener, as in Kafka's security.protocol: "PLAINTEXT", "SSL" (TLS), "SASL_PLAINTEXT" (login
-        /// without encryption) or "SASL_SSL" (login over TLS).
+        /// Protocol of the listener, as in Kafka's security.protocol: "PLAINTEXT", "SSL" (TLS),
+        /// "SASL_PLAINTEXT" (login without encryption) or "SASL_SSL" (login over TLS).
         protocol: SecurityProtocol, default SecurityProtocol::Plaintext;
-        /// Certificates of the authorities that signed the listener's certificate (PEM). If this is not set, Tanist
-        /// trusts the authorities that this machine trusts. Tanist reads all files again when they change.
+        /// Certificates of the authorities that signed the listener's certificate (PEM). If this is
+        /// not set, Tanist trusts the authorities that this machine trusts. Tanist reads all files
+        /// again when they change.
         tls_ca as "tls.ca": Option<PathBuf>, optional "/etc/tanist/kafka-ca.crt";
         /// Certificate of this node, if the listener requires one (PEM).
         tls_cert as "tls.cert": Option<PathBuf>, optional "/etc/tanist/kafka.crt";
         /// Private key of this certificate (PEM, not encrypted).
         tls_key as "tls.key": Option<PathBuf>, optional "/etc/tanist/kafka.key";
-        /// Whether the listener's certificate must be valid for the host name. If this is false, everybody with a
-        /// certificate of the same authority can pretend to be a broker.
+        /// Whether the listener's certificate must be valid for the host name. If this is false,
+        /// everybody with a certificate of the same authority can pretend to be a broker.
         tls_verify_hostname as "tls.verify_hostname": bool, default true;
         /// SASL mechanism: "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN" or "OAUTHBEARER".
         sasl_mechanism as "sasl.mechanism": Option<SaslMechanism>, optional "SCRAM-SHA-512";
@@ -244,17 +284,19 @@ settings! {
         sasl_user as "sasl.user": Option<String>, optional "tanist";
         /// File that contains the password, or the client secret for OAUTHBEARER.
         sasl_password_file as "sasl.password_file": Option<PathBuf>, optional "/etc/tanist/kafka.password";
-        /// For OAUTHBEARER: address at which the identity provider issues tokens. Or a file that contains a token, such
-        /// as "file:/var/run/secrets/kafka/token".
+        /// For OAUTHBEARER: address at which the identity provider issues tokens. Or a file that
+        /// contains a token, such as "file:/var/run/secrets/kafka/token".
         oauth_token_url as "oauth.token_url": Option<String>, optional "https://login.example.com/oauth2/token";
         /// Scope to ask the identity provider for, if it requires one.
         oauth_scope as "oauth.scope": Option<String>, optional "kafka";
-        /// Additional fields that the brokers require, such as { logicalCluster = "lkc-1", identityPoolId = "pool-2" }
-        /// for Confluent Cloud.
+        /// Additional fields that the brokers require, such as { logicalCluster = "lkc-1",
+        /// identityPoolId = "pool-2" } for Confluent Cloud.
         oauth_extensions as "oauth.extensions": BTreeMap<String, String>, default BTreeMap::new();
-        /// Certificates of the authorities that signed the identity provider's certificate, as in tls.ca (PEM).
+        /// Certificates of the authorities that signed the identity provider's certificate, as in
+        /// tls.ca (PEM).
         oauth_tls_ca as "oauth.tls.ca": Option<PathBuf>, optional "/etc/tanist/login-ca.crt";
-        /// Whether to URL-encode the client ID and its secret, as Kafka's sasl.oauthbearer.header.urlencode.
+        /// Whether to URL-encode the client ID and its secret, as Kafka's
+        /// sasl.oauthbearer.header.urlencode.
         oauth_urlencode as "oauth.urlencode": bool, default false;
     }
 }
@@ -262,46 +304,51 @@ settings! {
 settings! {
     /// Who gets alerts.
     pub struct AlertsSection {
-        /// Name of the Kafka cluster in alerts. If you use Prometheus, give its Kafka metrics the label "cluster" with the
-        /// same value.
+        /// Name of the Kafka cluster in alerts. If you use Prometheus, give its Kafka metrics the
+        /// label "cluster" with the same value.
         cluster: String, default "kafka".to_owned();
-        /// Consumer groups that raise no alerts, such as batch jobs. A final * stands for any text, so ["*"] means all.
+        /// Consumer groups that raise no alerts, such as batch jobs. A final * stands for any text,
+        /// so ["*"] means all.
         ignored_groups: BTreeSet<String>, default BTreeSet::from(["console-consumer-*".to_owned()]);
-        /// Addresses of all instances of Prometheus Alertmanager, which gets all alerts. Do not use a load balancer.
+        /// Addresses of all instances of Prometheus Alertmanager, which gets all alerts. Do not use
+        /// a load balancer.
         // Alertmanager's instances agree on who has been told, but not on which alerts exist.
         alertmanager_urls as "alertmanager.urls": BTreeSet<String>, default BTreeSet::new();
-        /// File that contains the value of the header "Authorization" for Alertmanager, such as "Bearer abc".
+        /// File that contains the value of the header "Authorization" for Alertmanager, such as
+        /// "Bearer abc".
         alertmanager_authorization_file as "alertmanager.authorization_file": Option<PathBuf>,
             optional "/etc/tanist/alertmanager.auth";
-        /// File that contains the token of a Slack bot (xoxb-...). Tanist then sends one message for each alert, and edits
-        /// it. The bot needs the scope chat:write.
+        /// File that contains the token of a Slack bot (xoxb-...). Tanist then sends one message
+        /// for each alert, and edits it. The bot needs the scope chat:write.
         slack_token_file as "slack.token_file": Option<PathBuf>, optional "/etc/tanist/slack.token";
         /// Channel to which the bot writes. Invite the bot to it.
         slack_channel as "slack.channel": Option<String>, optional "#kafka-alerts";
-        /// File that contains the URL of an incoming webhook of Slack, if you cannot have a bot. Tanist then sends a new
-        /// message when an alert gets a higher level or ends.
+        /// File that contains the URL of an incoming webhook of Slack, if you cannot have a bot.
+        /// Tanist then sends a new message when an alert gets a higher level or ends.
         slack_webhook_file as "slack.webhook_file": Option<PathBuf>, optional "/etc/tanist/slack.url";
-        /// Lowest level that Slack gets: "page" (somebody must act now), "ticket" (somebody should look at it during the
-        /// day) or "information" (no action is needed).
+        /// Lowest level that Slack gets: "page" (somebody must act now), "ticket" (somebody should
+        /// look at it during the day) or "information" (no action is needed).
         slack_level as "slack.level": AlertLevel, default AlertLevel::Ticket;
         /// File that contains the key of a PagerDuty integration of the type "Events API V2".
         pagerduty_key_file as "pagerduty.key_file": Option<PathBuf>, optional "/etc/tanist/pagerduty.key";
         /// Lowest level that PagerDuty gets.
         pagerduty_level as "pagerduty.level": AlertLevel, default AlertLevel::Page;
-        /// Address of PagerDuty. Accounts in the EU need https://events.eu.pagerduty.com/v2/enqueue.
+        /// Address of PagerDuty. Accounts in the EU need
+        /// https://events.eu.pagerduty.com/v2/enqueue.
         pagerduty_url as "pagerduty.url": String, default "https://events.pagerduty.com/v2/enqueue".to_owned();
-        /// File that contains the URL of a workflow of Microsoft Teams that posts to a channel when a webhook request is
-        /// received.
+        /// File that contains the URL of a workflow of Microsoft Teams that posts to a channel when
+        /// a webhook request is received.
         teams_webhook_file as "teams.webhook_file": Option<PathBuf>, optional "/etc/tanist/teams.url";
         /// Lowest level that Teams gets.
         teams_level as "teams.level": AlertLevel, default AlertLevel::Ticket;
-        /// File that contains the URL of your own program, which gets all alerts as CloudEvents in JSON.
+        /// File that contains the URL of your own program, which gets all alerts as CloudEvents in
+        /// JSON.
         webhook_url_file as "webhook.url_file": Option<PathBuf>, optional "/etc/tanist/webhook.url";
-        /// File that contains a secret of your choice. Tanist signs each event with it (HMAC-SHA256), so that your program
-        /// can tell them from forged ones.
+        /// File that contains a secret of your choice. Tanist signs each event with it
+        /// (HMAC-SHA256), so that your program can tell them from forged ones.
         webhook_secret_file as "webhook.secret_file": Option<PathBuf>, optional "/etc/tanist/webhook.secret";
-        /// Certificate of an authority that signed the certificates of receivers, in addition to the authorities that this
-        /// machine trusts (PEM).
+        /// Certificate of an authority that signed the certificates of receivers, in addition to
+        /// the authorities that this machine trusts (PEM).
         tls_ca as "tls.ca": Option<PathBuf>, optional "/etc/tanist/receivers-ca.crt";
     }
 }
@@ -309,20 +356,23 @@ settings! {
 settings! {
     /// The language model that reviews plans.
     pub struct LlmSection {
-        /// Address of an OpenAI-compatible server, up to and including /v1. Its language model reviews plans. If it
-        /// doubts a failback or a change that Tanist would start by itself, a person decides. A failover never waits for
-        /// it. Without llm.rules, reviews contain no names of topics or racks. Without this address, Tanist uses no model.
+        /// Address of an OpenAI-compatible server, up to and including /v1. Its language model
+        /// reviews plans. If it doubts a failback or a change that Tanist would start by itself, a
+        /// person decides. A failover never waits for it. Without llm.rules, reviews contain no
+        /// names of topics or racks. Without this address, Tanist uses no model.
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
         model: Option<String>, optional "smollm2";
         /// File that contains the API key, if the server needs one.
         key_file: Option<PathBuf>, optional "/etc/tanist/llm.key";
-        /// Whether the chat is a conversation with this model, which looks things up and suggests changes. Questions,
-        /// answers, and the names and addresses in them then go to the server. It must support tools.
+        /// Whether the chat is a conversation with this model, which looks things up and suggests
+        /// changes. Questions, answers, and the names and addresses in them then go to the server.
+        /// It must support tools.
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. A failover never waits.
         timeout: Duration, default Duration::from_secs(10), within Duration::from_secs(1)..=Duration::from_mins(2);
-        /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models need several thousand.
+        /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models
+        /// need several thousand.
         answer_tokens_max: u32, default 120, within 100..=100_000;
     }
 }
@@ -330,38 +380,41 @@ settings! {
 settings! {
     /// The API for operators.
     pub struct ApiSection {
-        /// Unix socket for commands on this machine. Tanist identifies people by the user who runs the command.
+        /// Unix socket for commands on this machine. Tanist identifies people by the user who runs
+        /// the command.
         socket: PathBuf, default PathBuf::from("/run/tanist/tanist.sock");
-        /// What each user may do: { alice = "approver", bob = "operator" }. A "reader" can only read. An "assistant", for
-        /// programs with a language model, can also suggest changes, which always wait for an approval. An "operator" can
-        /// also request changes, pause, resume and undo, an "approver" can approve, and an "admin" can change Tanist's
-        /// settings. Users who are not listed are readers, and cannot sign in through api.oidc. On the socket, root and
-        /// the user who runs this node are admins unless they are listed. `tanist people` changes roles without a
-        /// restart.
+        /// What each user may do: { alice = "approver", bob = "operator" }. A "reader" can only
+        /// read. An "assistant", for programs with a language model, can also suggest changes,
+        /// which always wait for an approval. An "operator" can also request changes, pause, resume
+        /// and undo, an "approver" can approve, and an "admin" can change Tanist's settings. Users
+        /// who are not listed are readers, and cannot sign in through api.oidc. On the socket, root
+        /// and the user who runs this node are admins unless they are listed. `tanist people`
+        /// changes roles without a restart.
         roles: BTreeMap<Person, UserRole>, default BTreeMap::new();
         /// Address of the web page for people. Alerts then link to their incident.
         public_url: Option<String>, optional "https://tanist-1.example.com:7403";
-        /// Identity provider with which people sign in to the web page (OpenID Connect). Allow it to send them back to
-        /// https://NODE:7403/sign-in/callback, for each node.
+        /// Identity provider with which people sign in to the web page (OpenID Connect). Allow it
+        /// to send them back to https://NODE:7403/sign-in/callback, for each node.
         oidc_issuer as "oidc.issuer": Option<String>, optional "https://login.example.com/realms/company";
         /// What the identity provider calls Tanist.
         oidc_client_id as "oidc.client_id": Option<String>, optional "tanist";
         /// File with the secret that belongs to this ID, if there is one.
         oidc_secret_file as "oidc.secret_file": Option<PathBuf>, optional "/etc/tanist/oidc.secret";
-        /// What Tanist uses as the name of a person, for example in api.roles: "preferred_username", "email" or "sub".
-        /// Choose one that people cannot change themselves.
+        /// What Tanist uses as the name of a person, for example in api.roles:
+        /// "preferred_username", "email" or "sub". Choose one that people cannot change themselves.
         oidc_name as "oidc.name": PersonClaim, default PersonClaim::PreferredUsername;
-        /// Certificate of the authority that signed the certificate of the identity provider, unless this machine trusts
-        /// it already (PEM).
+        /// Certificate of the authority that signed the certificate of the identity provider,
+        /// unless this machine trusts it already (PEM).
         oidc_tls_ca as "oidc.tls.ca": Option<PathBuf>, optional "/etc/tanist/login-ca.crt";
-        /// Your other Kafka clusters, which the web page lists: { payments = "https://tanist-4.example.com:7403" }.
+        /// Your other Kafka clusters, which the web page lists: { payments =
+        /// "https://tanist-4.example.com:7403" }.
         clusters: BTreeMap<String, String>, default BTreeMap::new();
         /// Certificate that this node shows to users, valid for the host name that they use (PEM).
         tls_cert as "tls.cert": Option<PathBuf>, optional "/etc/tanist/api.crt";
         /// Private key of this certificate (PEM).
         tls_key as "tls.key": Option<PathBuf>, optional "/etc/tanist/api.key";
-        /// Certificate of the authority that signed the certificates of the users (PEM). The common name in a user's
-        /// certificate is the name for api.roles.
+        /// Certificate of the authority that signed the certificates of the users (PEM). The common
+        /// name in a user's certificate is the name for api.roles.
         tls_ca as "tls.ca": Option<PathBuf>, optional "/etc/tanist/people-ca.crt";
     }
 }
@@ -369,14 +422,17 @@ settings! {
 settings! {
     /// The port of the web page, the HTTP API and monitoring.
     pub struct HttpSection {
-        /// Address of the web page, the HTTP API and `tanist --server`, and of /metrics, /livez and /readyz.
-        /// Without http.tls, other machines can read only the last three, and nothing with "127.0.0.1:7403".
+        /// Address of the web page, the HTTP API and `tanist --server`, and of /metrics, /livez and
+        /// /readyz. Without http.tls, other machines can read only the last three, and nothing with
+        /// "127.0.0.1:7403".
         listen: SocketAddr, default SocketAddr::from(([0, 0, 0, 0], 7403));
-        /// Whether this port uses HTTPS, with the certificate in api.tls.cert. From other machines, the web page and the API
-        /// need it. Monitoring does not, because it shows no secrets and changes nothing.
+        /// Whether this port uses HTTPS, with the certificate in api.tls.cert. From other machines,
+        /// the web page and the API need it. Monitoring does not, because it shows no secrets and
+        /// changes nothing.
         tls: bool, default false;
-        /// Whether everybody on this machine may read the web page and the API without signing in. Where a proxy or the
-        /// sidecar of a service mesh forwards requests, visitors from everywhere may seem to be on this machine.
+        /// Whether everybody on this machine may read the web page and the API without signing in.
+        /// Where a proxy or the sidecar of a service mesh forwards requests, visitors from
+        /// everywhere may seem to be on this machine.
         read_without_login: bool, default true;
     }
 }
@@ -384,9 +440,9 @@ settings! {
 settings! {
     /// The content of `/metrics`.
     pub struct MetricsSection {
-        /// Metrics for each topic, partition and consumer group: "none", or "kafka_exporter" to use its names, so that its
-        /// dashboards work. They make up most of the page in a large cluster. Only the leading node shows them, so that
-        /// sums over all nodes are right.
+        /// Metrics for each topic, partition and consumer group: "none", or "kafka_exporter" to use
+        /// its names, so that its dashboards work. They make up most of the page in a large
+        /// cluster. Only the leading node shows them, so that sums over all nodes are right.
         topics: TopicMetricNames, default TopicMetricNames::None;
     }
 }
@@ -394,20 +450,23 @@ settings! {
 settings! {
     /// What `tanist risks` reports.
     pub struct RisksSection {
-        /// Smallest number of replicas that a partition should have. `tanist risks` lists topics with fewer replicas.
+        /// Smallest number of replicas that a partition should have. `tanist risks` lists topics
+        /// with fewer replicas.
         replicas_min: u32, default 3, within 1..=10;
     }
 }
 
 settings! {
-    /// How Tanist frees the clients that wait for a hung broker. People cannot change this through Tanist, because each of
-    /// them could then run programs on its machines.
+    /// How Tanist frees the clients that wait for a hung broker. People cannot change this through
+    /// Tanist, because each of them could then run programs on its machines.
     pub struct IsolateSection {
-        /// A program with its arguments that resets the connections of a hung broker, or ends its process. {broker} stands
-        /// for the broker's number: ["ssh", "kafka-{broker}", "sudo", "systemctl", "kill", "--signal=KILL", "kafka"]. It
-        /// runs without a shell, for 20 s at most, and cannot be undone. Without it, producers wait for up to a minute.
+        /// A program with its arguments that resets the connections of a hung broker, or ends its
+        /// process. {broker} stands for the broker's number: ["ssh", "kafka-{broker}", "sudo",
+        /// "systemctl", "kill", "--signal=KILL", "kafka"]. It runs without a shell, for 20 s at
+        /// most, and cannot be undone. Without it, producers wait for up to a minute.
         command: Vec<String>, default Vec::new();
-        /// How long a broker must hang before Tanist runs the command. Increase it if your brokers can pause for that long.
+        /// How long a broker must hang before Tanist runs the command. Increase it if your brokers
+        /// can pause for that long.
         after: Duration, default Duration::from_secs(10), within Duration::from_secs(5)..=Duration::from_secs(3600);
     }
 }
@@ -422,7 +481,8 @@ impl IsolateSection {
 settings! {
     /// The changes of the Kafka cluster that this node records for `tanist events`.
     pub struct EventsSection {
-        /// How much disk space the changes for `tanist events` may use. Then, Tanist deletes the oldest ones.
+        /// How much disk space the changes for `tanist events` may use. Then, Tanist deletes the
+        /// oldest ones.
         size_max: Bytes, default Bytes(200_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
     }
 }

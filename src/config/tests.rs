@@ -23,12 +23,17 @@ peers = [
 const NO_VARIABLES: [(OsString, OsString); 0] = [];
 
 fn variables(pairs: &[(&str, &str)]) -> Vec<(OsString, OsString)> {
-    pairs.iter().map(|(name, value)| (OsString::from(*name), OsString::from(*value))).collect()
+    pairs
+        .iter()
+        .map(|(name, value)| (OsString::from(*name), OsString::from(*value)))
+        .collect()
 }
 
 /// Compares the error for invalid settings with `expected`.
 fn refused(text: &str, pairs: &[(&str, &str)], expected: Expect) {
-    let error = parse("t.toml", text, variables(pairs)).unwrap_err().to_string();
+    let error = parse("t.toml", text, variables(pairs))
+        .unwrap_err()
+        .to_string();
     expected.assert_eq(&(error + "\n"));
 }
 
@@ -36,7 +41,8 @@ fn refused(text: &str, pairs: &[(&str, &str)], expected: Expect) {
 fn missing_settings_have_defaults() {
     let mut expected = Settings::example();
     expected.node.id = NodeId(2);
-    expected.kafka.bootstrap_servers = vec![HostPort::new("localhost", 9092), HostPort::new("::1", 9093)];
+    expected.kafka.bootstrap_servers =
+        vec![HostPort::new("localhost", 9092), HostPort::new("::1", 9093)];
     assert_eq!(parse("small.toml", SMALL, NO_VARIABLES).unwrap(), expected);
 }
 
@@ -44,24 +50,49 @@ fn missing_settings_have_defaults() {
 fn printed_defaults_match_shipped_file_and_read_back() {
     let printed = print(&Settings::example());
     expect_file!["../../config/tanist.toml"].assert_eq(&printed);
-    assert_eq!(parse("tanist.toml", &printed, NO_VARIABLES).unwrap(), Settings::example());
+    assert_eq!(
+        parse("tanist.toml", &printed, NO_VARIABLES).unwrap(),
+        Settings::example()
+    );
 }
 
 #[test]
 fn printed_file_has_every_setting() {
     let printed = print(&Settings::example());
-    let has = |name: &str| printed.lines().any(|line| line.trim_start_matches("# ").starts_with(&format!("{name} = ")));
-    let missing: Vec<String> = Settings::example().entries().into_iter().map(|entry| entry.name).collect();
+    let has = |name: &str| {
+        printed.lines().any(|line| {
+            line.trim_start_matches("# ")
+                .starts_with(&format!("{name} = "))
+        })
+    };
+    let missing: Vec<String> = Settings::example()
+        .entries()
+        .into_iter()
+        .map(|entry| entry.name)
+        .collect();
     let missing: Vec<&String> = missing.iter().filter(|name| !has(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 
 #[test]
 fn sections_also_work() {
-    let text = "[node]\nid = 2\n[[peers]]\nid = 1\naddress = \"127.0.0.1:7401\"\n[[peers]]\nid = 2\n\
-                address = \"127.0.0.1:7411\"\n[[peers]]\nid = 3\naddress = \"127.0.0.1:7421\"\n[kafka]\n\
+    let text = "[node]\n\
+                id = 2\n\
+                [[peers]]\n\
+                id = 1\n\
+                address = \"127.0.0.1:7401\"\n\
+                [[peers]]\n\
+                id = 2\n\
+                address = \"127.0.0.1:7411\"\n\
+                [[peers]]\n\
+                id = 3\n\
+                address = \"127.0.0.1:7421\"\n\
+                [kafka]\n\
                 bootstrap.servers = \"localhost:9092,[::1]:9093\"\n";
-    assert_eq!(parse("t.toml", text, NO_VARIABLES).unwrap(), parse("t.toml", SMALL, NO_VARIABLES).unwrap());
+    assert_eq!(
+        parse("t.toml", text, NO_VARIABLES).unwrap(),
+        parse("t.toml", SMALL, NO_VARIABLES).unwrap()
+    );
 }
 
 #[test]
@@ -79,17 +110,30 @@ fn node_listens_on_the_port_of_its_own_address() {
 
 #[test]
 fn printed_custom_settings_read_back() {
-    let mut settings = parse("small.toml", SMALL, variables(&[("TANIST__ACT__MODE", "auto")])).unwrap();
+    let mut settings = parse(
+        "small.toml",
+        SMALL,
+        variables(&[("TANIST__ACT__MODE", "auto")]),
+    )
+    .unwrap();
     settings.brokers_security.protocol = SecurityProtocol::Ssl;
     settings.node.cluster = Some(ClusterId("a \"quoted\" name".to_owned()));
     settings.peers[0].address = HostPort::new("::1", 7401);
     settings.policy.guard.blast_radius = Permille(125);
-    assert_eq!(parse("again.toml", &print(&settings), NO_VARIABLES).unwrap(), settings);
+    assert_eq!(
+        parse("again.toml", &print(&settings), NO_VARIABLES).unwrap(),
+        settings
+    );
 }
 
 #[test]
 fn observe_only_file_allows_no_changes() {
-    let settings = parse("o.toml", include_str!("../../config/observe-only.toml"), NO_VARIABLES).unwrap();
+    let settings = parse(
+        "o.toml",
+        include_str!("../../config/observe-only.toml"),
+        NO_VARIABLES,
+    )
+    .unwrap();
     assert_eq!(settings.policy.mode, Mode::Observe);
 }
 
@@ -207,8 +251,13 @@ fn unreadable_files_are_reported_with_their_location() {
           t.toml:2: invalid TOML: string values must be quoted, expected literal string
     "#]],
     );
-    let error = load(Path::new("no/such/file.toml"), NO_VARIABLES).unwrap_err().to_string();
-    assert!(error.contains("no/such/file.toml: cannot read the settings file"), "{error}");
+    let error = load(Path::new("no/such/file.toml"), NO_VARIABLES)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("no/such/file.toml: cannot read the settings file"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -226,9 +275,18 @@ fn variables_override_the_file() {
     ]);
     let settings = parse("small.toml", SMALL, variables).unwrap();
     assert_eq!(settings.policy.mode, Mode::Auto);
-    assert_eq!((settings.node.id, settings.node.shares_host_with.len()), (NodeId(3), 2));
-    assert_eq!(settings.node.cluster, Some(ClusterId("4L6g3nShT-eMCtK--X86sw".to_owned())));
-    assert_eq!(settings.kafka.bootstrap_servers, [HostPort::new("kafka-1", 9092)]);
+    assert_eq!(
+        (settings.node.id, settings.node.shares_host_with.len()),
+        (NodeId(3), 2)
+    );
+    assert_eq!(
+        settings.node.cluster,
+        Some(ClusterId("4L6g3nShT-eMCtK--X86sw".to_owned()))
+    );
+    assert_eq!(
+        settings.kafka.bootstrap_servers,
+        [HostPort::new("kafka-1", 9092)]
+    );
     assert_eq!(settings.api.roles.len(), 1);
 }
 
@@ -236,7 +294,10 @@ fn variables_override_the_file() {
 fn invalid_variables_are_reported() {
     refused(
         SMALL,
-        &[("TANIST__ACT__MOOD", "auto"), ("TANIST__DETECT__TIMEOUT", "often")],
+        &[
+            ("TANIST__ACT__MOOD", "auto"),
+            ("TANIST__DETECT__TIMEOUT", "often"),
+        ],
         expect![[r#"
             the settings are not valid:
               environment TANIST__ACT__MOOD: act.mood: unknown setting; the most similar one is act.mode
@@ -266,7 +327,9 @@ fn errors_contain_no_secrets() {
               t.toml:10: llm.url: must not contain a user or a password
         "#]],
     );
-    let text = format!("{SMALL}[alerts]\nslack.webhook_file = \"https://hooks.slack.com/services/hunter2\"\n");
+    let text = format!(
+        "{SMALL}[alerts]\nslack.webhook_file = \"https://hooks.slack.com/services/hunter2\"\n"
+    );
     refused(
         &text,
         &[],
@@ -280,12 +343,22 @@ fn errors_contain_no_secrets() {
 #[test]
 fn unreadable_file_in_the_settings_is_reported() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, key) = (folder.path().join("t.toml"), folder.path().join("kafka.key"));
+    let (file, key) = (
+        folder.path().join("t.toml"),
+        folder.path().join("kafka.key"),
+    );
     let text = format!(
-        "{SMALL}[kafka.brokers_security]\nprotocol = \"SSL\"\ntls.cert = {file:?}\ntls.key = {key:?}\ntls.ca = \"/\"\n"
+        "{SMALL}[kafka.brokers_security]\n\
+         protocol = \"SSL\"\n\
+         tls.cert = {file:?}\n\
+         tls.key = {key:?}\n\
+         tls.ca = \"/\"\n"
     );
     std::fs::write(&file, text).unwrap();
-    let error = check(&file, NO_VARIABLES).unwrap_err().to_string().replace(&file.display().to_string(), "t.toml");
+    let error = check(&file, NO_VARIABLES)
+        .unwrap_err()
+        .to_string()
+        .replace(&file.display().to_string(), "t.toml");
     expect![[r#"
         the settings are not valid:
           t.toml:13: kafka.brokers_security.tls.ca: this user cannot read the file (Is a directory (os error 21)): correct the path or the permissions
@@ -297,8 +370,15 @@ fn unreadable_file_in_the_settings_is_reported() {
 
 #[test]
 fn every_setting_with_a_file_to_read_is_known() {
-    for entry in Settings::example().entries().iter().filter(|entry| entry.presence == Presence::Optional) {
-        let is_path = entry.example.as_str().is_some_and(|example| example.starts_with('/'));
+    for entry in Settings::example()
+        .entries()
+        .iter()
+        .filter(|entry| entry.presence == Presence::Optional)
+    {
+        let is_path = entry
+            .example
+            .as_str()
+            .is_some_and(|example| example.starts_with('/'));
         assert_eq!(names_file(&entry.name), is_path, "{}", entry.name);
     }
 }
@@ -309,7 +389,10 @@ fn section_kafka_is_enough_to_ask_kafka() {
     let file = folder.path().join("kafka.toml");
     std::fs::write(&file, "[kafka]\nbootstrap.servers = \"kafka-1:9092\"\n").unwrap();
     let settings = load_kafka(&file, NO_VARIABLES).unwrap();
-    assert_eq!(settings.kafka.bootstrap_servers, [HostPort::new("kafka-1", 9092)]);
+    assert_eq!(
+        settings.kafka.bootstrap_servers,
+        [HostPort::new("kafka-1", 9092)]
+    );
     std::fs::write(&file, "[node]\nid = 1\n").unwrap();
     let error = load_kafka(&file, NO_VARIABLES).unwrap_err();
     assert_eq!(error.problems.len(), 1, "{error}");

@@ -1,4 +1,5 @@
-//! Two consumer groups for `tanist demo`, because the simulated Kafka has none. Their commits follow the simulated logs.
+//! Two consumer groups for `tanist demo`, because the simulated Kafka has none. Their commits
+//! follow the simulated logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use tanist_model::operator::group::{GroupState, Member, ReadingCost};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The names of the groups, and the percentage of the records that each of their two members manages to read.
+/// The names of the groups, and the percentage of the records that each of their two members
+/// manages to read.
 const GROUPS: [(&str, [u64; 2]); 2] = [("billing", [100, 100]), ("reports", [100, 20])];
 
 /// Starts a task that ends when the result is dropped.
@@ -24,11 +26,17 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
     tokio::spawn(async move {
         let mut groups = GroupMonitor::default();
         while !reports.is_closed() {
-            if let Some((context, topics)) = monitor.with(|known| known.group_context().zip(known.topic_metrics())) {
+            if let Some((context, topics)) =
+                monitor.with(|known| known.group_context().zip(known.topic_metrics()))
+            {
                 let reading = reading(&topics, clock.wall_ms());
                 groups.note_logs(&reading, &context);
                 let report = groups.report(reading, &context, ReadingCost::default());
-                monitor.with(|known| known.trends.note_groups(&report.all.groups, report.all.read_wall_ms));
+                monitor.with(|known| {
+                    known
+                        .trends
+                        .note_groups(&report.all.groups, report.all.read_wall_ms)
+                });
                 reports.send_replace(Some(Arc::new(report)));
             }
             tokio::time::sleep(INTERVAL).await;
@@ -38,23 +46,63 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
 }
 
 fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> GroupsReading {
-    let (mut reading, mut log_ends) = (GroupsReading { wall_ms, ..GroupsReading::default() }, log_ends.sorted_lookup());
+    let (mut reading, mut log_ends) = (
+        GroupsReading {
+            wall_ms,
+            ..GroupsReading::default()
+        },
+        log_ends.sorted_lookup(),
+    );
     for (id, partition) in &topology.partitions {
-        if let Some(end) = partition.leader.and_then(|leader| log_ends.get(id, leader)).map(|end| end.offset) {
-            reading.logs.insert(*id, LogRange { start: Offset(0), last_stable: end, end });
+        if let Some(end) = partition
+            .leader
+            .and_then(|leader| log_ends.get(id, leader))
+            .map(|end| end.offset)
+        {
+            reading.logs.insert(
+                *id,
+                LogRange {
+                    start: Offset(0),
+                    last_stable: end,
+                    end,
+                },
+            );
         }
     }
-    let Some(coordinator) = topology.brokers.keys().copied().find(|broker| topology.is_active(*broker)) else {
+    let Some(coordinator) = topology
+        .brokers
+        .keys()
+        .copied()
+        .find(|broker| topology.is_active(*broker))
+    else {
         return reading;
     };
     for (group, percentages) in GROUPS {
         let (mut members, mut commits) = (Vec::new(), BTreeMap::new());
         for (number, percent) in (0..).zip(percentages) {
-            let own: Vec<PartitionId> = reading.logs.keys().copied().filter(|id| id.number % 2 == number).collect();
-            let commit = |log: &LogRange| Commit { offset: Offset(log.end.0 * percent / 100), has_epoch: true };
-            commits.extend(own.iter().filter_map(|id| Some((*id, commit(reading.logs.get(id)?)))));
+            let own: Vec<PartitionId> = reading
+                .logs
+                .keys()
+                .copied()
+                .filter(|id| id.number % 2 == number)
+                .collect();
+            let commit = |log: &LogRange| Commit {
+                offset: Offset(log.end.0 * percent / 100),
+                has_epoch: true,
+            };
+            commits.extend(
+                own.iter()
+                    .filter_map(|id| Some((*id, commit(reading.logs.get(id)?)))),
+            );
             let name = format!("{group}-{}", number + 1);
-            members.push((Member { id: name.clone(), name, host: format!("app-{}", number + 1) }, own));
+            members.push((
+                Member {
+                    id: name.clone(),
+                    name,
+                    host: format!("app-{}", number + 1),
+                },
+                own,
+            ));
         }
         let found = DescribedGroup {
             coordinator,

@@ -1,5 +1,5 @@
-//! The nodes of `tanist demo` answer people and monitoring systems with the code of real nodes. Only their
-//! controllers and monitors live in the simulation.
+//! The nodes of `tanist demo` answer people and monitoring systems with the code of real nodes.
+//! Only their controllers and monitors live in the simulation.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -94,13 +94,24 @@ impl Drop for SimulatedNode {
 impl SimulatedNodes {
     pub(super) async fn start(demo: &Demo, llm: &LlmSection) -> anyhow::Result<Self> {
         let model = language_model(llm)?;
-        let mut settings = Settings { llm: llm.clone(), ..Settings::example() };
+        let mut settings = Settings {
+            llm: llm.clone(),
+            ..Settings::example()
+        };
         demo.adapt(&mut settings.policy);
         let name = Uuid::new_v4().simple().to_string();
-        let folder =
-            TemporaryFolder(std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))));
-        let identity = Identity { node: NodeId(1), cluster: cluster() };
-        let options = AuditOptions { dir: folder.0.join("audit"), identity, answer_within: AUDIT_QUERY_TIMEOUT };
+        let folder = TemporaryFolder(
+            std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))),
+        );
+        let identity = Identity {
+            node: NodeId(1),
+            cluster: cluster(),
+        };
+        let options = AuditOptions {
+            dir: folder.0.join("audit"),
+            identity,
+            answer_within: AUDIT_QUERY_TIMEOUT,
+        };
         DirBuilder::new()
             .mode(0o700)
             .create(&folder.0)
@@ -110,27 +121,58 @@ impl SimulatedNodes {
         let mut nodes = BTreeMap::new();
         let mut pages = BTreeMap::new();
         for id in NODES {
-            let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on 127.0.0.1")?;
+            let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into())
+                .await
+                .context("cannot listen on 127.0.0.1")?;
             pages.insert(id, (http.address()?, http));
         }
-        let addresses: BTreeMap<NodeId, SocketAddr> = pages.iter().map(|(id, (address, _))| (*id, *address)).collect();
-        let shared = SharedByNodes { settings, folder: folder.0.clone(), audit, heads, addresses, model };
+        let addresses: BTreeMap<NodeId, SocketAddr> = pages
+            .iter()
+            .map(|(id, (address, _))| (*id, *address))
+            .collect();
+        let shared = SharedByNodes {
+            settings,
+            folder: folder.0.clone(),
+            audit,
+            heads,
+            addresses,
+            model,
+        };
         for (id, (_, http)) in pages {
             nodes.insert(id, SimulatedNode::start(id, demo, &shared, http).await?);
         }
-        let SharedByNodes { audit, heads, model, .. } = shared;
+        let SharedByNodes {
+            audit,
+            heads,
+            model,
+            ..
+        } = shared;
         let (unanswered, reviews) = (Vec::new(), JoinSet::new());
-        Ok(Self { nodes, audit, head: ChainHead::GENESIS, heads, unanswered, model, reviews, _folder: folder })
+        Ok(Self {
+            nodes,
+            audit,
+            head: ChainHead::GENESIS,
+            heads,
+            unanswered,
+            model,
+            reviews,
+            _folder: folder,
+        })
     }
 
     /// Returns the addresses of the nodes' web pages.
     pub(super) fn pages(&self) -> Vec<(NodeId, SocketAddr)> {
-        self.nodes.iter().map(|(id, node)| (*id, node.pages)).collect()
+        self.nodes
+            .iter()
+            .map(|(id, node)| (*id, node.pages))
+            .collect()
     }
 
     /// Says how people reach the nodes.
     pub(super) fn addresses(&self) -> Vec<String> {
-        let Some(first) = self.nodes.values().next() else { return Vec::new() };
+        let Some(first) = self.nodes.values().next() else {
+            return Vec::new();
+        };
         let server = format!("--server unix:{}", first.socket.display());
         vec![
             format!("See what a Tanist node shows: http://{}", first.pages),
@@ -150,7 +192,8 @@ impl SimulatedNodes {
             }
             while let Ok(PendingRequest { request, reply }) = node.questions.try_recv() {
                 // Dropping `reply` says that there is no answer.
-                self.unanswered.extend(demo.request(*id, request).map(|ticket| (ticket, reply)));
+                self.unanswered
+                    .extend(demo.request(*id, request).map(|ticket| (ticket, reply)));
             }
         }
         for (ticket, reply) in std::mem::take(&mut self.unanswered) {
@@ -187,7 +230,8 @@ impl SimulatedNodes {
         }
         if !batch.is_empty() {
             self.audit.append(batch).await?;
-            self.heads.send_replace(NODES.into_iter().map(|id| (id, self.head)).collect());
+            self.heads
+                .send_replace(NODES.into_iter().map(|id| (id, self.head)).collect());
         }
         Ok(())
     }
@@ -195,8 +239,17 @@ impl SimulatedNodes {
 
 /// Lets everybody on this machine do everything.
 pub(super) fn access(people: People) -> Access {
-    let local = Visitor { person: Person("you".to_owned()), role: UserRole::Admin };
-    Access { people, local, provider: None, sessions: Sessions::default(), start_token: None }
+    let local = Visitor {
+        person: Person("you".to_owned()),
+        role: UserRole::Admin,
+    };
+    Access {
+        people,
+        local,
+        provider: None,
+        sessions: Sessions::default(),
+        start_token: None,
+    }
 }
 
 fn cluster() -> ClusterId {
@@ -204,27 +257,58 @@ fn cluster() -> ClusterId {
 }
 
 impl SimulatedNode {
-    async fn start(id: NodeId, demo: &Demo, shared: &SharedByNodes, http: HttpServer) -> anyhow::Result<Self> {
-        let SharedByNodes { settings, folder, audit, heads, addresses, model } = shared;
+    async fn start(
+        id: NodeId,
+        demo: &Demo,
+        shared: &SharedByNodes,
+        http: HttpServer,
+    ) -> anyhow::Result<Self> {
+        let SharedByNodes {
+            settings,
+            folder,
+            audit,
+            heads,
+            addresses,
+            model,
+        } = shared;
         let (socket, monitor) = (folder.join(format!("{id}.sock")), demo.monitor(id));
         let changed_settings = watch::Sender::default();
         let people = People::new(BTreeMap::new(), changed_settings.subscribe());
         let commands = SocketServer::bind(&socket).await?;
         let pages = http.address()?;
         let others = addresses.iter().filter(|(other, _)| **other != id);
-        let others = others.map(|(other, address)| (*other, format!("http://{address}"))).collect();
+        let others = others
+            .map(|(other, address)| (*other, format!("http://{address}")))
+            .collect();
         let (clock, now) = watch::channel(demo.time_of(id));
         let clock_of_node = NodeClock::Simulated(now);
-        let events = EventFiles::new(folder.join(format!("{id}-events")), settings.events.size_max.0);
-        let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), clock_of_node.clone()));
-        tokio::spawn(sample_trends(monitor.clone(), clock_of_node.clone(), settings.policy.limits.log_end_age_max));
+        let events = EventFiles::new(
+            folder.join(format!("{id}-events")),
+            settings.events.size_max.0,
+        );
+        let recording = tokio::spawn(record_events(
+            monitor.clone(),
+            events.clone(),
+            clock_of_node.clone(),
+        ));
+        tokio::spawn(sample_trends(
+            monitor.clone(),
+            clock_of_node.clone(),
+            settings.policy.limits.log_end_age_max,
+        ));
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let peers = NODES.into_iter().filter(|other| *other != id).collect();
         let mut kafka = KafkaAccess::from_settings(settings);
         // The simulated brokers have no addresses.
         kafka.brokers.clear();
         let handler = Arc::new(RequestHandler {
-            history_reader: HistoryReader::new(id, peers, cluster(), audit.clone(), heads.subscribe()),
+            history_reader: HistoryReader::new(
+                id,
+                peers,
+                cluster(),
+                audit.clone(),
+                heads.subscribe(),
+            ),
             questions: questions_of_people,
             kafka,
             groups: simulate_groups(monitor.clone(), clock_of_node.clone()),
@@ -240,10 +324,29 @@ impl SimulatedNode {
             reviewer: model.clone(),
             chat_model: model.clone(),
         });
-        let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
+        let monitoring =
+            MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
         // The servers run until the process ends.
-        let site = SiteOptions { settings: config::values(settings), nodes: others, ..SiteOptions::default() };
-        start_servers(commands, http, access(people), site, monitoring, std::future::pending());
-        Ok(Self { clock, changed_settings, questions, socket, pages, recording })
+        let site = SiteOptions {
+            settings: config::values(settings),
+            nodes: others,
+            ..SiteOptions::default()
+        };
+        start_servers(
+            commands,
+            http,
+            access(people),
+            site,
+            monitoring,
+            std::future::pending(),
+        );
+        Ok(Self {
+            clock,
+            changed_settings,
+            questions,
+            socket,
+            pages,
+            recording,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The page of `tanist demo`: two simulated clusters get the same faults, and only one of them has Tanist.
+//! The page of `tanist demo`: two simulated clusters get the same faults, and only one of them has
+//! Tanist.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +20,9 @@ use crate::server::page::{OPEN_PAGES_MAX, forms, frame, updates, wants_updates};
 use crate::server::routes::secure;
 use tanist_model::ids::NodeId;
 use tanist_model::operator::incident::IncidentResponse;
-use tanist_sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
+use tanist_sim::demo::{
+    DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause,
+};
 use tanist_sim::reviewer::EXAMPLE_RULES;
 use tanist_text::render;
 use tanist_text::render::formatting::join_and;
@@ -27,7 +30,9 @@ use tanist_text::render::formatting::join_and;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Visitors see what happens for so long.
-const SCALE: Scale = Scale { step: Duration::from_secs(2) };
+const SCALE: Scale = Scale {
+    step: Duration::from_secs(2),
+};
 
 /// The card of a broker shows at most this many partitions.
 const TILES_MAX: usize = 6;
@@ -43,7 +48,12 @@ struct FaultText {
 }
 
 const FAULTS: [FaultText; 4] = [
-    FaultText { name: "kill", button: "Kill", state: "dead", effect: "Its process dies." },
+    FaultText {
+        name: "kill",
+        button: "Kill",
+        state: "dead",
+        effect: "Its process dies.",
+    },
     FaultText {
         name: "stop",
         button: "Freeze",
@@ -86,8 +96,14 @@ struct Server {
 
 /// Returns the routes of the page.
 pub(super) fn router(page: DemoPage, access: Access) -> Router {
-    let server = Server { page, free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)) };
-    let routes = Router::new().route("/", get(show)).route("/do", post(command)).with_state(server);
+    let server = Server {
+        page,
+        free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)),
+    };
+    let routes = Router::new()
+        .route("/", get(show))
+        .route("/do", post(command))
+        .with_state(server);
     secure(routes, access)
 }
 
@@ -102,7 +118,11 @@ async fn show(State(Server { page, free }): State<Server>, headers: HeaderMap) -
     Html(page.html().into_string()).into_response()
 }
 
-async fn command(State(Server { page, .. }): State<Server>, headers: HeaderMap, body: String) -> Response {
+async fn command(
+    State(Server { page, .. }): State<Server>,
+    headers: HeaderMap,
+    body: String,
+) -> Response {
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
@@ -147,9 +167,14 @@ impl DemoPage {
     /// Returns the page of a node that can answer, if there is one.
     fn living_node(&self, view: &DemoView) -> Option<SocketAddr> {
         let works = |id: &NodeId| {
-            view.nodes.iter().any(|(own, state)| own == id && matches!(state, NodeState::Leader | NodeState::Follower))
+            view.nodes.iter().any(|(own, state)| {
+                own == id && matches!(state, NodeState::Leader | NodeState::Follower)
+            })
         };
-        self.nodes.iter().find(|(id, _)| works(id)).map(|(_, address)| *address)
+        self.nodes
+            .iter()
+            .find(|(id, _)| works(id))
+            .map(|(_, address)| *address)
     }
 
     fn fragments(&self) -> Vec<String> {
@@ -187,7 +212,9 @@ impl DemoPage {
                     p { "Ask it in the " a href={ "http://" (address) "/chat" } { "chat" } " to keep orders for one day." }
                 }
             } @else {
-                p.soft { "Its review would stand here. To see it, start the demo with your own model, for example from Ollama:" }
+                p.soft {
+                    "Its review would stand here. To see it, start the demo with your own model, \
+                     for example from Ollama:" }
                 p { code { "tanist demo --llm-url http://localhost:11434/v1 --llm-model qwen3:8b" } }
             }
         } }
@@ -223,39 +250,73 @@ fn title(view: &DemoView) -> Markup {
 /// Says what happened last, and how long writes stopped.
 fn verdict(view: &DemoView) -> (Sign, String, String) {
     let Some(race) = &view.race else {
-        let more = "Tanist gives its partitions to the other brokers. Kafka alone first waits for 9 s.";
-        return (Sign::Waiting, "Break a Kafka broker, and compare.".to_owned(), more.to_owned());
+        let more =
+            "Tanist gives its partitions to the other brokers. Kafka alone first waits for 9 s.";
+        return (
+            Sign::Waiting,
+            "Break a Kafka broker, and compare.".to_owned(),
+            more.to_owned(),
+        );
     };
     if let Some(broker) = view.awaited_broker {
         let more = "Your fault follows in a few seconds, when its replicas are in sync.";
-        return (Sign::Waiting, format!("{broker} starts again first."), more.to_owned());
+        return (
+            Sign::Waiting,
+            format!("{broker} starts again first."),
+            more.to_owned(),
+        );
     }
     let (broker, [with, alone]) = (race.broker, race.pauses);
     let [cluster, _] = &view.clusters;
-    let broken: Vec<_> = cluster.brokers.iter().filter(|one| one.fault.is_some()).map(|one| one.id).collect();
+    let broken: Vec<_> = cluster
+        .brokers
+        .iter()
+        .filter(|one| one.fault.is_some())
+        .map(|one| one.id)
+        .collect();
     if 1 < broken.len() && 0 < cluster.refusing {
-        let more =
-            "Kafka needs two replicas in sync for each write, so a failover cannot always help: repair a broker.";
-        return (Sign::Bad, format!("{} are broken at once.", join_and(broken)), more.to_owned());
+        let more = "Kafka needs two replicas in sync for each write, so a failover cannot always help: \
+                    repair a broker.";
+        return (
+            Sign::Bad,
+            format!("{} are broken at once.", join_and(broken)),
+            more.to_owned(),
+        );
     }
     let happened = happened(race);
     if race.is_repaired {
-        let leads = cluster.brokers.iter().any(|one| one.id == broker && !one.leads.is_empty());
-        let next =
-            if leads { "leads partitions again" } else { "gets its partitions when it has been healthy for 20 s" };
+        let leads = cluster
+            .brokers
+            .iter()
+            .any(|one| one.id == broker && !one.leads.is_empty());
+        let next = if leads {
+            "leads partitions again"
+        } else {
+            "gets its partitions when it has been healthy for 20 s"
+        };
         return match (with, alone) {
             (WritePause::Over(with), WritePause::Over(alone)) => (
                 Sign::Good,
-                format!("Writes stopped for {} with Tanist, and for {} without.", short(with), short(alone)),
+                format!(
+                    "Writes stopped for {} with Tanist, and for {} without.",
+                    short(with),
+                    short(alone)
+                ),
                 format!("{broker} is back, and {next}."),
             ),
-            _ => (Sign::Good, format!("{broker} is back."), format!("It {next}.")),
+            _ => (
+                Sign::Good,
+                format!("{broker} is back."),
+                format!("It {next}."),
+            ),
         };
     }
     let kafka = match alone {
         WritePause::None => String::new(),
         WritePause::Ongoing(_) => format!("Kafka alone still waits for {broker}."),
-        WritePause::Over(time) | WritePause::UntilRepaired(time) => format!("Kafka alone needed {}.", short(time)),
+        WritePause::Over(time) | WritePause::UntilRepaired(time) => {
+            format!("Kafka alone needed {}.", short(time))
+        }
     };
     match with {
         WritePause::None => (Sign::Good, format!("{happened}, but writes go on."), kafka),
@@ -269,9 +330,17 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
                 Some(_) => "Kafka itself did that: Tanist did not act.".to_owned(),
             };
             let more = format!("{who} {kafka}");
-            (Sign::Good, format!("{happened}, and writes were back after {}.", short(time)), more)
+            (
+                Sign::Good,
+                format!("{happened}, and writes were back after {}.", short(time)),
+                more,
+            )
         }
-        WritePause::Ongoing(_) => (Sign::Bad, format!("{happened}, and some partitions refuse writes."), kafka),
+        WritePause::Ongoing(_) => (
+            Sign::Bad,
+            format!("{happened}, and some partitions refuse writes."),
+            kafka,
+        ),
     }
 }
 
@@ -289,7 +358,10 @@ fn happened(race: &Race) -> String {
 /// Both clusters below each other, with the same time scale.
 fn race(view: &DemoView) -> Markup {
     let [with, alone] = &view.clusters;
-    let pauses = view.race.as_ref().map_or([WritePause::None; 2], |race| race.pauses);
+    let pauses = view
+        .race
+        .as_ref()
+        .map_or([WritePause::None; 2], |race| race.pauses);
     let [pause, pause_alone] = pauses;
     html! {
         div.part id="race" {
@@ -307,16 +379,31 @@ fn race(view: &DemoView) -> Markup {
     }
 }
 
-fn cluster(id: &str, name: &str, cluster: &DemoCluster, pause: WritePause, race: Option<&Race>) -> Markup {
+fn cluster(
+    id: &str,
+    name: &str,
+    cluster: &DemoCluster,
+    pause: WritePause,
+    race: Option<&Race>,
+) -> Markup {
     let time = match pause {
         WritePause::None => Duration::ZERO,
-        WritePause::Ongoing(time) | WritePause::Over(time) | WritePause::UntilRepaired(time) => time,
+        WritePause::Ongoing(time) | WritePause::Over(time) | WritePause::UntilRepaired(time) => {
+            time
+        }
     };
     let is_ongoing = matches!(pause, WritePause::Ongoing(_));
     let (bar, fill) = if id == "with" {
         ("did", None)
     } else {
-        ("", Some(if is_ongoing { "url(#hatch-bad)" } else { "url(#hatch)" }))
+        (
+            "",
+            Some(if is_ongoing {
+                "url(#hatch-bad)"
+            } else {
+                "url(#hatch)"
+            }),
+        )
     };
     let note = match (pause, race) {
         (WritePause::Ongoing(_), Some(race)) => format!("still waiting for {}", race.broker),
@@ -356,7 +443,12 @@ fn short(time: Duration) -> String {
 }
 
 fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
-    let state = one.fault.map(|name| FAULTS.iter().find(|fault| fault.name == name).map_or(name, |fault| fault.state));
+    let state = one.fault.map(|name| {
+        FAULTS
+            .iter()
+            .find(|fault| fault.name == name)
+            .map_or(name, |fault| fault.state)
+    });
     html! {
         li.broker.down[one.fault.is_some() && !one.leads.is_empty()] {
             p.head {
@@ -384,10 +476,23 @@ fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
 
 /// Says which brokers lead partitions that another one led before.
 fn new_leaders_text(cluster: &DemoCluster) -> String {
-    let took_over =
-        |broker: &&DemoBroker| broker.leads.iter().any(|(_, state)| *state == PartitionState::ServesElsewhere);
-    let names: Vec<String> = cluster.brokers.iter().filter(took_over).map(|broker| broker.id.to_string()).collect();
-    if names.is_empty() { String::new() } else { format!("{} took over.", names.join(" and ")) }
+    let took_over = |broker: &&DemoBroker| {
+        broker
+            .leads
+            .iter()
+            .any(|(_, state)| *state == PartitionState::ServesElsewhere)
+    };
+    let names: Vec<String> = cluster
+        .brokers
+        .iter()
+        .filter(took_over)
+        .map(|broker| broker.id.to_string())
+        .collect();
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("{} took over.", names.join(" and "))
+    }
 }
 
 /// A button that sends a command. The updates show its effect.
@@ -453,10 +558,18 @@ fn nodes(view: &DemoView) -> Markup {
 
 /// What visitors have measured so far.
 fn results(view: &DemoView) -> Markup {
-    let running =
-        |name: &str| view.race.as_ref().filter(|race| !race.has_other_faults && <&str>::from(race.kind) == name);
-    let times = |name: &str| view.results.get(name).or_else(|| Some(&running(name)?.pauses));
-    let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place)) {
+    let running = |name: &str| {
+        view.race
+            .as_ref()
+            .filter(|race| !race.has_other_faults && <&str>::from(race.kind) == name)
+    };
+    let times = |name: &str| {
+        view.results
+            .get(name)
+            .or_else(|| Some(&running(name)?.pauses))
+    };
+    let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place))
+    {
         None => html! { span.soft { "try it" } },
         Some(WritePause::None) => html! { "not at all" },
         Some(WritePause::Ongoing(_)) => html! { "still waiting" },
@@ -470,7 +583,8 @@ fn results(view: &DemoView) -> Markup {
     html! {
         section.part id="results" {
             (parts::heading("How long writes stop",
-                "The last measurement with one fault at a time. A write counts if all in-sync replicas have it."))
+                "The last measurement with one fault at a time. A write counts if all in-sync \
+                 replicas have it."))
             table.table {
                 thead { tr {
                     th scope="col" { "Fault" }

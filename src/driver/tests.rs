@@ -79,8 +79,13 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
     };
     let controller = Controller::new(options, State::default());
     let roles = watch::channel(NodeRole::Leaderless(Term(0))).0;
-    let ports =
-        Ports { probe: Broken, actuator: Arc::new(Broken), roles, ledger: Events(events), reviewer: Arc::new(Broken) };
+    let ports = Ports {
+        probe: Broken,
+        actuator: Arc::new(Broken),
+        roles,
+        ledger: Events(events),
+        reviewer: Arc::new(Broken),
+    };
     let inputs = Inputs {
         requests: mpsc::channel(1).1,
         pause_file: mpsc::channel(1).1,
@@ -89,23 +94,36 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         group_alerts: mpsc::channel(1).1,
         planned: mpsc::channel(1).1,
     };
-    let now = || Now { at: Timestamp(1), wall_ms: 0 };
+    let now = || Now {
+        at: Timestamp(1),
+        wall_ms: 0,
+    };
     let mut driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
     effect.into_iter().for_each(|effect| driver.execute(effect));
-    driver.run(tokio::time::sleep(Duration::from_secs(10))).await
+    driver
+        .run(tokio::time::sleep(Duration::from_secs(10)))
+        .await
 }
 
 #[tokio::test]
 async fn node_stops_if_a_task_of_a_plan_panics() {
-    let effect = Effect::ReadBack { operation: OperationId(1), excluded: BTreeSet::new() };
+    let effect = Effect::ReadBack {
+        operation: OperationId(1),
+        excluded: BTreeSet::new(),
+    };
     let reason = stop_reason(Some(effect), Vec::new()).await;
-    assert!(matches!(&reason, StopReason::TaskPanicked(why) if why.contains("a read-back")), "{reason}");
+    assert!(
+        matches!(&reason, StopReason::TaskPanicked(why) if why.contains("a read-back")),
+        "{reason}"
+    );
 }
 
 #[tokio::test]
 async fn large_record_is_decoded_on_another_thread() {
     let cpu_time = || Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).unwrap());
-    let settings = (0..30_000).map(|number| (format!("s{number:05}"), "\"v\"".repeat(20))).collect();
+    let settings = (0..30_000)
+        .map(|number| (format!("s{number:05}"), "\"v\"".repeat(20)))
+        .collect();
     let record = Record {
         version: RECORD_VERSION,
         at: LogTime(7),
@@ -121,8 +139,12 @@ async fn large_record_is_decoded_on_another_thread() {
     from_canonical_bytes::<Record>(&bytes).unwrap();
     let decoding = cpu_time() - started_at;
     let entries = (1..).zip(to_entries(bytes).unwrap());
-    let mut events: Vec<_> =
-        entries.map(|(index, entry)| LedgerEvent::Committed { index: RaftIndex(index), entry }).collect();
+    let mut events: Vec<_> = entries
+        .map(|(index, entry)| LedgerEvent::Committed {
+            index: RaftIndex(index),
+            entry,
+        })
+        .collect();
     // The node stops at this event, which has to wait for the record.
     events.push(LedgerEvent::Faulted("done".to_owned()));
     events.reverse();
@@ -130,13 +152,20 @@ async fn large_record_is_decoded_on_another_thread() {
     let reason = stop_reason(None, events).await;
     let loop_time = cpu_time() - started_at;
     assert_eq!(reason, StopReason::Faulted("done".to_owned()));
-    assert!(loop_time < decoding / 2, "the event loop was busy for {loop_time:?}, decoding takes {decoding:?}");
+    assert!(
+        loop_time < decoding / 2,
+        "the event loop was busy for {loop_time:?}, decoding takes {decoding:?}"
+    );
 }
 
 #[tokio::test]
 async fn node_stops_at_a_record_of_a_newer_version() {
-    let entry = |version: u16| format!(r#"{{"body":"from_the_future","version":{version}}}"#).into_bytes();
-    let committed = |index, version| LedgerEvent::Committed { index: RaftIndex(index), entry: entry(version) };
+    let entry =
+        |version: u16| format!(r#"{{"body":"from_the_future","version":{version}}}"#).into_bytes();
+    let committed = |index, version| LedgerEvent::Committed {
+        index: RaftIndex(index),
+        entry: entry(version),
+    };
     let reason = stop_reason(None, vec![committed(1, 999)]).await;
     assert!(
         matches!(&reason, StopReason::Faulted(why) if why.contains("entry 1") && why.ends_with("upgrade Tanist")),

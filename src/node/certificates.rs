@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use jiff::civil::Date;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    date_time_ymd,
+};
 
 use crate::adapters::clock;
 use crate::adapters::peers::tls::certificate_name;
@@ -21,8 +24,8 @@ const AUTHORITY_YEARS: i16 = 20;
 
 pub(crate) const NODE_YEARS: i16 = 2;
 
-/// Writes a certificate and a key for each host, and returns the files. The first host is node 1. An existing authority is used
-/// again.
+/// Writes a certificate and a key for each host, and returns the files. The first host is node 1.
+/// An existing authority is used again.
 pub(crate) fn issue(hosts: &[String], folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let today = today()?;
@@ -35,7 +38,10 @@ pub(crate) fn issue(hosts: &[String], folder: &Path) -> anyhow::Result<Vec<PathB
         params.distinguished_name.push(DnType::CommonName, &name);
         limit(&mut params, today, NODE_YEARS)?;
         let key = KeyPair::generate()?;
-        let (certificate, private) = (folder.join(format!("{name}.crt")), folder.join(format!("{name}.key")));
+        let (certificate, private) = (
+            folder.join(format!("{name}.crt")),
+            folder.join(format!("{name}.key")),
+        );
         write(&private, &key.serialize_pem())?;
         write(&certificate, &params.signed_by(&key, &authority)?.pem())?;
         files.extend([certificate, private]);
@@ -52,13 +58,22 @@ fn today() -> anyhow::Result<Date> {
 pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let (certificate, private) = (folder.join(AUTHORITY), folder.join(AUTHORITY_KEY));
     if private.exists() {
-        let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
-        let key = KeyPair::from_pem(&read(&private)?).with_context(|| format!("{} is not a key", private.display()))?;
-        return Issuer::from_ca_cert_pem(&read(&certificate)?, key)
-            .with_context(|| format!("{} is not the certificate of an authority", certificate.display()));
+        let read = |file: &Path| {
+            fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+        };
+        let key = KeyPair::from_pem(&read(&private)?)
+            .with_context(|| format!("{} is not a key", private.display()))?;
+        return Issuer::from_ca_cert_pem(&read(&certificate)?, key).with_context(|| {
+            format!(
+                "{} is not the certificate of an authority",
+                certificate.display()
+            )
+        });
     }
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, "Tanist nodes");
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "Tanist nodes");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     limit(&mut params, today, AUTHORITY_YEARS)?;
@@ -71,17 +86,27 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
 /// Makes a certificate valid from yesterday on, because clocks differ.
 fn limit(params: &mut CertificateParams, today: Date, years: i16) -> anyhow::Result<()> {
     let at = |date: Date| -> anyhow::Result<_> {
-        Ok(date_time_ymd(date.year().into(), u8::try_from(date.month())?, u8::try_from(date.day())?))
+        Ok(date_time_ymd(
+            date.year().into(),
+            u8::try_from(date.month())?,
+            u8::try_from(date.day())?,
+        ))
     };
     params.not_before = at(today.yesterday()?)?;
     params.not_after = at(today.checked_add(jiff::Span::new().years(years))?)?;
     Ok(())
 }
 
-/// Only the owner may read the file, because some are keys. A renewed file replaces the old one at once.
+/// Only the owner may read the file, because some are keys. A renewed file replaces the old one at
+/// once.
 pub(crate) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
     let new = file.with_extension("new");
-    let written = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&new);
+    let written = OpenOptions::new()
+        .create(true)
+        .truncate(true)
+        .write(true)
+        .mode(0o600)
+        .open(&new);
     written
         .and_then(|mut open| open.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&new, file))

@@ -1,4 +1,5 @@
-//! Asks Kafka what this user may do, for `tanist doctor` and for the page of a node. It changes nothing.
+//! Asks Kafka what this user may do, for `tanist doctor` and for the page of a node. It changes
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,8 +8,9 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, Endpoint, Operation, Order, PartitionOutcome, ReplicaSide,
-    ResponseError, Rights, TopicFilter, TopicPartition, Topology, WireError,
+    Allowed, Api, ClusterView, Configured, Connection, Endpoint, Operation, Order,
+    PartitionOutcome, ReplicaSide, ResponseError, Rights, TopicFilter, TopicPartition, Topology,
+    WireError,
 };
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_core::decide::policy::Mode;
@@ -27,16 +29,22 @@ const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Any valid name of a topic or group that does not exist. ACLs for a prefix hardly ever match it.
 pub(crate) const UNUSED_NAME: &str = "--no-such-name--";
 
-/// Returns what a running node can do on its cluster, or `None` if Kafka does not answer soon. People wait for it, and need
-/// the rest of the answer most if Kafka is in trouble.
+/// Returns what a running node can do on its cluster, or `None` if Kafka does not answer soon.
+/// People wait for it, and need the rest of the answer most if Kafka is in trouble.
 pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) -> Option<Checkup> {
     let checkup = async {
         let (connection, cluster) = connect(kafka).await.ok()?;
         // In mode `observe`, a node sends nothing that could change Kafka.
-        let rights = if known.mode == Mode::Observe { Rights::ReadOnly } else { Rights::ReadWrite };
+        let rights = if known.mode == Mode::Observe {
+            Rights::ReadOnly
+        } else {
+            Rights::ReadWrite
+        };
         Some(check(kafka, &connection, cluster, known, rights).await)
     };
-    tokio::time::timeout(NODE_CHECK_TIMEOUT, checkup).await.ok()?
+    tokio::time::timeout(NODE_CHECK_TIMEOUT, checkup)
+        .await
+        .ok()?
 }
 
 pub(crate) async fn check(
@@ -47,8 +55,14 @@ pub(crate) async fn check(
     rights: Rights,
 ) -> Checkup {
     let topology = connection.topology(TopicFilter::All, DOCTOR_TIMEOUT).await;
-    let allowed = connection.allowed(DOCTOR_TIMEOUT).await.map(|answer| answer.body);
-    let visible = topology.as_ref().map(|answer| answer.body.topics.len()).unwrap_or_default();
+    let allowed = connection
+        .allowed(DOCTOR_TIMEOUT)
+        .await
+        .map(|answer| answer.body);
+    let visible = topology
+        .as_ref()
+        .map(|answer| answer.body.topics.len())
+        .unwrap_or_default();
     let metadata = match &topology {
         Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
         Err(error) => TopicAccess::all(&access_of(error)),
@@ -57,16 +71,27 @@ pub(crate) async fn check(
     let move_leadership = changes(Ability::MoveLeadership);
     let remove_from_isr = match &move_leadership {
         Access::Allowed if rights == Rights::ReadWrite => check_isr_removal(kafka.clone()).await,
-        Access::Allowed => Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned()),
+        Access::Allowed => {
+            Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned())
+        }
         not_allowed => not_allowed.clone(),
     };
     let access = [
         (Ability::ReadMetadata, access(&topology)),
         (Ability::ReadTopicSettings, metadata.settings),
         (Ability::ReadLogEnds, metadata.log_ends),
-        (Ability::ReadQuorum, access(&connection.quorum(DOCTOR_TIMEOUT).await)),
-        (Ability::ReadReassignments, access(&connection.reassignments(DOCTOR_TIMEOUT).await)),
-        (Ability::ReadLogDirs, access(&connection.log_dirs(DOCTOR_TIMEOUT).await)),
+        (
+            Ability::ReadQuorum,
+            access(&connection.quorum(DOCTOR_TIMEOUT).await),
+        ),
+        (
+            Ability::ReadReassignments,
+            access(&connection.reassignments(DOCTOR_TIMEOUT).await),
+        ),
+        (
+            Ability::ReadLogDirs,
+            access(&connection.log_dirs(DOCTOR_TIMEOUT).await),
+        ),
         (Ability::MoveLeadership, move_leadership),
         (Ability::RemoveFromIsr, remove_from_isr),
         (Ability::AddPartitions, metadata.add_partitions),
@@ -75,13 +100,23 @@ pub(crate) async fn check(
         (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
     ];
     let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
-    let session_timeout =
-        session_ms.and_then(|ms| ms.parse().ok()).map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis);
+    let session_timeout = session_ms
+        .and_then(|ms| ms.parse().ok())
+        .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis);
     let topics = || topology.iter().flat_map(|answer| &answer.body.topics);
-    let no_offsets_topic = broker_setting(connection, &cluster, NoOffsetsTopic::SETTING).await.and_then(|replicas| {
-        NoOffsetsTopic::find(topics().map(|topic| topic.name.as_str()), &replicas, cluster.nodes.len())
-    });
-    let replicas_max = topics().flat_map(|topic| &topic.partitions).map(|partition| partition.replicas.len()).max();
+    let no_offsets_topic = broker_setting(connection, &cluster, NoOffsetsTopic::SETTING)
+        .await
+        .and_then(|replicas| {
+            NoOffsetsTopic::find(
+                topics().map(|topic| topic.name.as_str()),
+                &replicas,
+                cluster.nodes.len(),
+            )
+        });
+    let replicas_max = topics()
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| partition.replicas.len())
+        .max();
     let lacks_other_replicas = replicas_max.unwrap_or(cluster.nodes.len()) == 1;
     Checkup {
         cluster: cluster.cluster_id,
@@ -89,7 +124,9 @@ pub(crate) async fn check(
         release: connection.features().release(),
         brokers: cluster.nodes.len(),
         topics: visible,
-        partitions_per_broker: topology.map(|answer| partitions_per_broker(&answer.body)).unwrap_or_default(),
+        partitions_per_broker: topology
+            .map(|answer| partitions_per_broker(&answer.body))
+            .unwrap_or_default(),
         lacks_other_replicas,
         no_offsets_topic,
         unreachable: BTreeMap::new(),
@@ -102,10 +139,25 @@ pub(crate) async fn check(
 }
 
 /// Reads a setting of the broker. Returns `None` if this user may not read it.
-async fn broker_setting(connection: &Connection, cluster: &ClusterView, name: &str) -> Option<String> {
-    let broker = cluster.nodes.iter().find(|node| node.endpoint == *connection.peer())?.id;
-    let answer = connection.settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT).await.ok()?;
-    answer.body.found.into_iter().find_map(|setting| setting.value)
+async fn broker_setting(
+    connection: &Connection,
+    cluster: &ClusterView,
+    name: &str,
+) -> Option<String> {
+    let broker = cluster
+        .nodes
+        .iter()
+        .find(|node| node.endpoint == *connection.peer())?
+        .id;
+    let answer = connection
+        .settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT)
+        .await
+        .ok()?;
+    answer
+        .body
+        .found
+        .into_iter()
+        .find_map(|setting| setting.value)
 }
 
 /// Returns the partitions of the broker that has the most replicas.
@@ -134,13 +186,17 @@ impl From<ConnectError> for CommandError {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Unreachable(message) | ConnectError::WrongAddress { message, .. } => {
-                Self { status: ExitStatus::Unreachable, message }
+                Self {
+                    status: ExitStatus::Unreachable,
+                    message,
+                }
             }
             ConnectError::ZooKeeper(endpoint) => Self {
                 status: ExitStatus::No,
                 message: format!(
-                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in KRaft mode: migrate the \
-                     cluster first (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
+                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in \
+                     KRaft mode: migrate the cluster first \
+                     (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
                 ),
             },
         }
@@ -152,8 +208,11 @@ pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, 
     Ok(try_connect(kafka).await.map_err(CommandError::from)?)
 }
 
-/// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so a wrong one must show here.
-pub(crate) async fn try_connect(kafka: &KafkaAccess) -> Result<(Connection, ClusterView), ConnectError> {
+/// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so
+/// a wrong one must show here.
+pub(crate) async fn try_connect(
+    kafka: &KafkaAccess,
+) -> Result<(Connection, ClusterView), ConnectError> {
     let mut most_telling = None;
     for endpoint in &kafka.brokers {
         let answer = async {
@@ -165,17 +224,27 @@ pub(crate) async fn try_connect(kafka: &KafkaAccess) -> Result<(Connection, Clus
             Ok::<_, WireError>(Some((first, cluster)))
         };
         match answer.await {
-            Ok(Some((first, cluster))) => return connect_as_advertised(kafka, first, cluster).await,
+            Ok(Some((first, cluster))) => {
+                return connect_as_advertised(kafka, first, cluster).await;
+            }
             Ok(None) => return Err(ConnectError::ZooKeeper(endpoint.clone())),
             Err(error) => most_telling = Some(more_telling(most_telling, error)),
         }
     }
     Err(ConnectError::Unreachable(match most_telling {
         // These errors say themselves what to do.
-        Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => error.to_string(),
+        Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => {
+            error.to_string()
+        }
         error => {
-            let why = error.map_or_else(|| "the settings name none".to_owned(), |error| error.to_string());
-            format!("no broker of kafka.bootstrap.servers answers ({why}): check the addresses and the network")
+            let why = error.map_or_else(
+                || "the settings name none".to_owned(),
+                |error| error.to_string(),
+            );
+            format!(
+                "no broker of kafka.bootstrap.servers answers ({why}): check the addresses and \
+                 the network"
+            )
         }
     }))
 }
@@ -185,9 +254,15 @@ async fn connect_as_advertised(
     first: Connection,
     cluster: ClusterView,
 ) -> Result<(Connection, ClusterView), ConnectError> {
-    let advertised: Vec<Endpoint> =
-        cluster.nodes.iter().filter(|node| !node.fenced).map(|node| node.endpoint.clone()).collect();
-    let (Some((one, others)), false) = (advertised.split_first(), advertised.contains(first.peer())) else {
+    let advertised: Vec<Endpoint> = cluster
+        .nodes
+        .iter()
+        .filter(|node| !node.fenced)
+        .map(|node| node.endpoint.clone())
+        .collect();
+    let (Some((one, others)), false) =
+        (advertised.split_first(), advertised.contains(first.peer()))
+    else {
         return Ok((first, cluster));
     };
     let error = match Connection::open(one, &kafka.connect).await {
@@ -195,8 +270,10 @@ async fn connect_as_advertised(
         Err(error) => error,
     };
     // That broker may only have died a moment ago.
-    let mut opened: FuturesUnordered<_> =
-        others.iter().map(|address| Connection::open(address, &kafka.connect)).collect();
+    let mut opened: FuturesUnordered<_> = others
+        .iter()
+        .map(|address| Connection::open(address, &kafka.connect))
+        .collect();
     while let Some(result) = opened.next().await {
         if let Ok(connection) = result {
             return Ok((connection, cluster));
@@ -207,19 +284,30 @@ async fn connect_as_advertised(
         WireError::Unreachable { why, .. } => why.to_string(),
         _ => "no Kafka broker answers there".to_owned(),
     };
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let more = if others.is_empty() {
+        String::new()
+    } else {
+        format!(" and {} more", others.len())
+    };
     let message = format!(
-        "{} answers, but tells clients to use {}{more}, which Tanist cannot reach ({why}): correct advertised.listeners in the \
-         settings of the brokers, or use the port of another listener",
+        "{} answers, but tells clients to use {}{more}, which Tanist cannot reach ({why}): \
+         correct advertised.listeners in the settings of the brokers, or use the port of another \
+         listener",
         first.peer(),
         escape(&one.to_string())
     );
-    Err(ConnectError::WrongAddress { cluster: ClusterId(cluster.cluster_id), message })
+    Err(ConnectError::WrongAddress {
+        cluster: ClusterId(cluster.cluster_id),
+        message,
+    })
 }
 
-/// Returns the error that helps more. A broker that is down says nothing about the login, but another one may.
+/// Returns the error that helps more. A broker that is down says nothing about the login, but
+/// another one may.
 fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
-    previous.filter(|_| matches!(error, WireError::Unreachable { .. })).unwrap_or(error)
+    previous
+        .filter(|_| matches!(error, WireError::Unreachable { .. }))
+        .unwrap_or(error)
 }
 
 struct TopicAccess {
@@ -232,43 +320,82 @@ struct TopicAccess {
 
 impl TopicAccess {
     fn all(access: &Access) -> Self {
-        let [settings, log_ends, add_partitions, change_settings] = [(); 4].map(|()| access.clone());
-        Self { settings, log_ends, add_partitions, change_settings, unneeded_rights: Vec::new() }
+        let [settings, log_ends, add_partitions, change_settings] =
+            [(); 4].map(|()| access.clone());
+        Self {
+            settings,
+            log_ends,
+            add_partitions,
+            change_settings,
+            unneeded_rights: Vec::new(),
+        }
     }
 }
 
-/// Tries to read the settings of one topic, the log end of a replica of this broker, and the rights on the topic.
-async fn check_topics(connection: &Connection, cluster: &ClusterView, topology: &Topology) -> TopicAccess {
+/// Tries to read the settings of one topic, the log end of a replica of this broker, and the rights
+/// on the topic.
+async fn check_topics(
+    connection: &Connection,
+    cluster: &ClusterView,
+    topology: &Topology,
+) -> TopicAccess {
     let Some(topic) = topology.topics.first() else {
         // A user without rights sees an empty cluster, and so does everybody on a new one.
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
         return TopicAccess::all(&Access::Unanswered(empty));
     };
-    let answer =
-        connection.settings(&[Configured::Topic(topic.name.clone())], &["min.insync.replicas"], DOCTOR_TIMEOUT).await;
+    let answer = connection
+        .settings(
+            &[Configured::Topic(topic.name.clone())],
+            &["min.insync.replicas"],
+            DOCTOR_TIMEOUT,
+        )
+        .await;
     let settings = match &answer {
         Ok(answer) if answer.body.found.is_empty() => Access::MissingRight,
         answer => access(answer),
     };
-    let own = cluster.nodes.iter().find(|node| node.endpoint == *connection.peer()).map(|node| node.id);
+    let own = cluster
+        .nodes
+        .iter()
+        .find(|node| node.endpoint == *connection.peer())
+        .map(|node| node.id);
     let hosted = topology.topics.iter().find_map(|topic| {
         let mut partitions = topic.partitions.iter();
-        let hosted = partitions.find(|partition| own.is_some_and(|own| partition.replicas.contains(&own)))?;
+        let hosted = partitions
+            .find(|partition| own.is_some_and(|own| partition.replicas.contains(&own)))?;
         Some(TopicPartition::new(topic.name.clone(), hosted.index))
     });
     let log_ends = match hosted {
-        Some(partition) => access(&connection.end_offsets(&[partition], ReplicaSide::OwnLog, DOCTOR_TIMEOUT).await),
+        Some(partition) => access(
+            &connection
+                .end_offsets(&[partition], ReplicaSide::OwnLog, DOCTOR_TIMEOUT)
+                .await,
+        ),
         None => Access::Unanswered("this broker has no replicas".to_owned()),
     };
-    let allowed = connection.allowed_on_topic(&topic.name, DOCTOR_TIMEOUT).await.map(|answer| answer.body);
-    let [add_partitions, change_settings] =
-        [Operation::Alter, Operation::AlterConfigs].map(|operation| right_access(allowed.as_ref(), operation));
+    let allowed = connection
+        .allowed_on_topic(&topic.name, DOCTOR_TIMEOUT)
+        .await
+        .map(|answer| answer.body);
+    let [add_partitions, change_settings] = [Operation::Alter, Operation::AlterConfigs]
+        .map(|operation| right_access(allowed.as_ref(), operation));
     let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
-    TopicAccess { settings, log_ends, add_partitions, change_settings, unneeded_rights }
+    TopicAccess {
+        settings,
+        log_ends,
+        add_partitions,
+        change_settings,
+        unneeded_rights,
+    }
 }
 
 /// Returns whether Kafka would carry out a request that changes it. Never tries.
-fn change_access(ability: Ability, connection: &Connection, allowed: Result<&Allowed, &WireError>) -> Access {
+fn change_access(
+    ability: Ability,
+    connection: &Connection,
+    allowed: Result<&Allowed, &WireError>,
+) -> Access {
     let (operation, api) = match ability {
         Ability::CreateTopics => (Operation::Create, Api::CreateTopics),
         Ability::ThrottleCopies => (Operation::AlterConfigs, Api::IncrementalAlterConfigs),
@@ -280,24 +407,32 @@ fn change_access(ability: Ability, connection: &Connection, allowed: Result<&All
     right_access(allowed, operation)
 }
 
-/// Finds out whether Kafka accepts the request that takes a failed broker out of the ISR. It names each partition several
-/// times, which is not documented, so a Kafka release or a managed service may refuse it.
+/// Finds out whether Kafka accepts the request that takes a failed broker out of the ISR. It names
+/// each partition several times, which is not documented, so a Kafka release or a managed service
+/// may refuse it.
 ///
 /// The partition in this request does not exist, so Kafka changes nothing.
 async fn check_isr_removal(kafka: KafkaAccess) -> Access {
     let kafka = kafka.with_rights(Rights::ReadWrite);
-    let order = Order { partition: TopicPartition::new(UNUSED_NAME, 0), replicas: Some(vec![0]) };
+    let order = Order {
+        partition: TopicPartition::new(UNUSED_NAME, 0),
+        replicas: Some(vec![0]),
+    };
     let orders = [order.clone(), order];
     let mut access = Access::Unanswered("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
         let answer = async {
             let connection = Connection::open(endpoint, &kafka.connect).await?;
-            connection.reassign(&orders, ReplicationFactorChange::Allowed, DOCTOR_TIMEOUT).await
+            connection
+                .reassign(&orders, ReplicationFactorChange::Allowed, DOCTOR_TIMEOUT)
+                .await
         };
         access = match answer.await {
             Ok(answer) => return isr_removal_access(&answer.body),
             // Only the active controller answers.
-            Err(WireError::Refused { code, message, .. }) if code != ResponseError::NotController => {
+            Err(WireError::Refused { code, message, .. })
+                if code != ResponseError::NotController =>
+            {
                 return Access::Refused(message.unwrap_or_else(|| code.to_string()));
             }
             Err(error) => access_of(&error),
@@ -309,9 +444,11 @@ async fn check_isr_removal(kafka: KafkaAccess) -> Access {
 pub(crate) fn isr_removal_access(outcomes: &[PartitionOutcome]) -> Access {
     let expected = Some(ResponseError::UnknownTopicOrPartition);
     match outcomes.iter().find(|outcome| outcome.error != expected) {
-        Some(PartitionOutcome { error: Some(code), message, .. }) => {
-            Access::Refused(message.clone().unwrap_or_else(|| code.to_string()))
-        }
+        Some(PartitionOutcome {
+            error: Some(code),
+            message,
+            ..
+        }) => Access::Refused(message.clone().unwrap_or_else(|| code.to_string())),
         None if outcomes.len() == 2 => Access::Allowed,
         _ => Access::Refused("it ignores the second change of a partition".to_owned()),
     }
@@ -356,6 +493,9 @@ mod tests {
         assert_eq!(access(&[unknown, unknown]), Access::Allowed);
         assert!(matches!(access(&[unknown]), Access::Refused(_)));
         let refused = access(&[unknown, ResponseError::InvalidRequest]);
-        assert_eq!(refused, Access::Refused(ResponseError::InvalidRequest.to_string()));
+        assert_eq!(
+            refused,
+            Access::Refused(ResponseError::InvalidRequest.to_string())
+        );
     }
 }

@@ -19,7 +19,8 @@ pub(crate) struct TemporaryFolder(pub(crate) PathBuf);
 
 impl Drop for TemporaryFolder {
     fn drop(&mut self) {
-        // The folder may never have been created. After other errors, the system deletes temporary files later.
+        // The folder may never have been created. After other errors, the system deletes temporary
+        // files later.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -29,16 +30,16 @@ pub(crate) fn read_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> 
     let file = settings.node.data_dir.join(CLUSTER_FILE);
     let text = std::fs::read_to_string(&file).with_context(|| {
         format!(
-            "cannot read {}: run `tanist node init` to prepare a new node, or `tanist node rejoin` if the data of this \
-             node was lost",
+            "cannot read {}: run `tanist node init` to prepare a new node, or `tanist node \
+             rejoin` if the data of this node was lost",
             file.display()
         )
     })?;
     let stored = ClusterId(text.trim().to_owned());
     match &settings.node.cluster {
         Some(configured) if *configured != stored => anyhow::bail!(
-            "{} belongs to Kafka cluster {stored}, but node.cluster is {configured}: correct node.data_dir or \
-             node.cluster",
+            "{} belongs to Kafka cluster {stored}, but node.cluster is {configured}: correct \
+             node.data_dir or node.cluster",
             settings.node.data_dir.display()
         ),
         Some(_) | None => Ok(stored),

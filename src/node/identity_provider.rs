@@ -7,8 +7,9 @@ use anyhow::{Context, anyhow};
 use futures::future::{BoxFuture, FutureExt as _};
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreProviderMetadata};
 use openidconnect::{
-    AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest,
-    HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
+    AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet,
+    EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier,
+    RedirectUrl, Scope, TokenResponse as _,
 };
 use reqwest::Certificate;
 use tokio::sync::Semaphore;
@@ -30,8 +31,14 @@ const SIGN_INS_MAX: usize = 8;
 const CROWDED: &str = "too many people are signing in: try again";
 
 /// A client that knows the addresses of the provider.
-type Client =
-    CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
+type Client = CoreClient<
+    EndpointSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointMaybeSet,
+    EndpointMaybeSet,
+>;
 
 #[derive(Debug)]
 pub(super) struct OpenIdConnect {
@@ -67,21 +74,32 @@ impl OpenIdConnect {
             let found = CoreProviderMetadata::discover_async(issuer, &send).await;
             found.map_err(|error| format!("{} does not answer as expected: {error}", self.issuer))
         };
-        let provider = self.provider.get(discover).await.map_err(anyhow::Error::msg)?;
+        let provider = self
+            .provider
+            .get(discover)
+            .await
+            .map_err(anyhow::Error::msg)?;
         let secret = self.secret_file.as_ref().map(|file| {
-            let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+            let text = std::fs::read_to_string(file)
+                .with_context(|| format!("cannot read {}", file.display()))?;
             Ok::<_, anyhow::Error>(ClientSecret::new(text.trim().to_owned()))
         });
-        let client =
-            CoreClient::from_provider_metadata(provider, ClientId::new(self.client_id.clone()), secret.transpose()?);
-        Ok(client.set_redirect_uri(RedirectUrl::new(back_to).context("this page has no usable address")?))
+        let client = CoreClient::from_provider_metadata(
+            provider,
+            ClientId::new(self.client_id.clone()),
+            secret.transpose()?,
+        );
+        Ok(client.set_redirect_uri(
+            RedirectUrl::new(back_to).context("this page has no usable address")?,
+        ))
     }
 
     fn http(&self) -> anyhow::Result<reqwest::Client> {
         let builder = http_client(&self.issuer).timeout(TIMEOUT);
         let builder = match &self.ca {
             Some(file) => {
-                let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+                let text = std::fs::read(file)
+                    .with_context(|| format!("cannot read {}", file.display()))?;
                 builder.tls_certs_merge(Certificate::from_pem_bundle(&text)?)
             }
             None => builder,
@@ -94,7 +112,11 @@ impl OpenIdConnect {
         let client = self.connect(back_to, &self.http()?).await?;
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let (page, state, nonce) = client
-            .authorize_url(CoreAuthenticationFlow::AuthorizationCode, CsrfToken::new_random, Nonce::new_random)
+            .authorize_url(
+                CoreAuthenticationFlow::AuthorizationCode,
+                CsrfToken::new_random,
+                Nonce::new_random,
+            )
             .add_scopes(["profile", "email"].map(|scope| Scope::new(scope.to_owned())))
             .set_pkce_challenge(challenge)
             .url();
@@ -103,10 +125,18 @@ impl OpenIdConnect {
             nonce: nonce.secret().clone(),
             verifier: verifier.into_secret(),
         };
-        Ok(SignIn { page: page.into(), secrets })
+        Ok(SignIn {
+            page: page.into(),
+            secrets,
+        })
     }
 
-    async fn finish(&self, back_to: String, code: String, secrets: SignInSecrets) -> anyhow::Result<Person> {
+    async fn finish(
+        &self,
+        back_to: String,
+        code: String,
+        secrets: SignInSecrets,
+    ) -> anyhow::Result<Person> {
         let _place = self.free.try_acquire().context(CROWDED)?;
         let http = self.http()?;
         let client = self.connect(back_to, &http).await?;
@@ -118,28 +148,49 @@ impl OpenIdConnect {
         let token = tokens.id_token().context("the answer has no ID token")?;
         let claims = token.claims(&client.id_token_verifier(), &Nonce::new(secrets.nonce))?;
         let name = match self.name {
-            PersonClaim::PreferredUsername => claims.preferred_username().map(|name| name.to_string()),
+            PersonClaim::PreferredUsername => {
+                claims.preferred_username().map(|name| name.to_string())
+            }
             // Some providers let people enter any address.
             PersonClaim::Email if claims.email_verified() != Some(true) => None,
             PersonClaim::Email => claims.email().map(|email| email.to_string()),
             PersonClaim::Sub => Some(claims.subject().to_string()),
         };
-        let missing = || anyhow!("the account has no usable {}: see api.oidc.name in the settings", self.name);
-        name.filter(|name| !name.trim().is_empty()).map(Person).ok_or_else(missing)
+        let missing = || {
+            anyhow!(
+                "the account has no usable {}: see api.oidc.name in the settings",
+                self.name
+            )
+        };
+        name.filter(|name| !name.trim().is_empty())
+            .map(Person)
+            .ok_or_else(missing)
     }
 }
 
 impl IdentityProvider for OpenIdConnect {
     fn begin(&self, back_to: String) -> BoxFuture<'_, Result<SignIn, String>> {
-        self.begin(back_to).map(|result| result.map_err(|error| format!("{error:#}"))).boxed()
+        self.begin(back_to)
+            .map(|result| result.map_err(|error| format!("{error:#}")))
+            .boxed()
     }
 
-    fn finish(&self, back_to: String, code: String, secrets: SignInSecrets) -> BoxFuture<'_, Result<Person, String>> {
-        self.finish(back_to, code, secrets).map(|result| result.map_err(|error| format!("{error:#}"))).boxed()
+    fn finish(
+        &self,
+        back_to: String,
+        code: String,
+        secrets: SignInSecrets,
+    ) -> BoxFuture<'_, Result<Person, String>> {
+        self.finish(back_to, code, secrets)
+            .map(|result| result.map_err(|error| format!("{error:#}")))
+            .boxed()
     }
 }
 
-async fn send(client: reqwest::Client, request: HttpRequest) -> Result<HttpResponse, reqwest::Error> {
+async fn send(
+    client: reqwest::Client,
+    request: HttpRequest,
+) -> Result<HttpResponse, reqwest::Error> {
     let response = client.execute(request.try_into()?).await?;
     let (status, headers) = (response.status(), response.headers().clone());
     let mut answer = HttpResponse::new(response.bytes().await?.into());

@@ -11,8 +11,9 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 use super::services::permissions::PermissionProblem;
 use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
-    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions, Security,
-    SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError, certificate_file_expiry,
+    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions,
+    Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
+    certificate_file_expiry,
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
@@ -35,13 +36,14 @@ pub(crate) struct KafkaAccess {
     /// Brokers to contact first.
     pub(crate) brokers: Vec<Endpoint>,
     pub(crate) connect: Options,
-    /// For connections to the other nodes and to people. The node reads these files only when it starts.
+    /// For connections to the other nodes and to people. The node reads these files only when it
+    /// starts.
     own_certificates: Vec<CertificateExpiry>,
 }
 
 impl KafkaAccess {
-    /// Returns read-only access. Call this within a tokio runtime, which reads certificates and passwords again when
-    /// they change.
+    /// Returns read-only access. Call this within a tokio runtime, which reads certificates and
+    /// passwords again when they change.
     pub(crate) fn from_settings(settings: &Settings) -> Self {
         Self::with_reword(settings, None)
     }
@@ -55,7 +57,10 @@ impl KafkaAccess {
         };
         Self {
             brokers: endpoints(&settings.kafka.bootstrap_servers),
-            connect: Options { security, ..Options::new(Rights::ReadOnly) },
+            connect: Options {
+                security,
+                ..Options::new(Rights::ReadOnly)
+            },
             own_certificates: [&settings.node.tls_cert, &settings.node.tls_ca]
                 .into_iter()
                 .chain(&settings.api.tls_cert)
@@ -80,7 +85,8 @@ impl KafkaAccess {
         }
     }
 
-    /// Reads the certificates of all brokers again. A broker may have a new one, or may have left the cluster.
+    /// Reads the certificates of all brokers again. A broker may have a new one, or may have left
+    /// the cluster.
     async fn recheck_certificates(&self) {
         let options = &self.connect;
         for peer in options.security.certified_peers() {
@@ -114,7 +120,8 @@ pub(super) async fn watch_logins(
     loop {
         ticks.tick().await;
         let mut current = kafka.login_problems();
-        let is_recent = rechecked_at.is_some_and(|at| clock::timestamp().since(at) < CERTIFICATE_RECHECK_INTERVAL);
+        let is_recent = rechecked_at
+            .is_some_and(|at| clock::timestamp().since(at) < CERTIFICATE_RECHECK_INTERVAL);
         if !current.expiring_certificates.is_empty() && !is_recent {
             kafka.recheck_certificates().await;
             rechecked_at = Some(clock::timestamp());
@@ -123,7 +130,9 @@ pub(super) async fn watch_logins(
         current.lacks_rights = permissions.borrow().lacks_rights;
         current.wrong_address.clone_from(&wrong_address.borrow());
         current.failures.truncate(REPORTED_PROBLEMS_MAX);
-        current.expiring_certificates.truncate(REPORTED_PROBLEMS_MAX);
+        current
+            .expiring_certificates
+            .truncate(REPORTED_PROBLEMS_MAX);
         if last != current {
             last.clone_from(&current);
             if changes.send(current).await.is_err() {
@@ -134,23 +143,38 @@ pub(super) async fn watch_logins(
 }
 
 fn endpoints(addresses: &[HostPort]) -> Vec<Endpoint> {
-    addresses.iter().map(|address| Endpoint::new(address.host.clone(), address.port)).collect()
+    addresses
+        .iter()
+        .map(|address| Endpoint::new(address.host.clone(), address.port))
+        .collect()
 }
 
 fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
     let tls = settings.protocol.uses_tls().then(|| TlsOptions {
         ca: settings.tls_ca.clone(),
         certificate: settings.tls_cert.clone().zip(settings.tls_key.clone()),
-        host_name_check: if settings.tls_verify_hostname { HostNameCheck::On } else { HostNameCheck::Off },
+        host_name_check: if settings.tls_verify_hostname {
+            HostNameCheck::On
+        } else {
+            HostNameCheck::Off
+        },
     });
-    let sasl = settings.sasl_mechanism.filter(|_| settings.protocol.uses_sasl());
-    SecurityOptions { tls, sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)) }
+    let sasl = settings
+        .sasl_mechanism
+        .filter(|_| settings.protocol.uses_sasl());
+    SecurityOptions {
+        tls,
+        sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)),
+    }
 }
 
-/// The rules of the settings guarantee that a user and a password file are set if the mechanism needs them.
+/// The rules of the settings guarantee that a user and a password file are set if the mechanism
+/// needs them.
 fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOptions {
     let url = settings.oauth_token_url.as_deref().unwrap_or_default();
-    let token_file = url.strip_prefix("file://").or_else(|| url.strip_prefix("file:"));
+    let token_file = url
+        .strip_prefix("file://")
+        .or_else(|| url.strip_prefix("file:"));
     let asks_for_token = mechanism == SaslMechanism::OauthBearer && token_file.is_none();
     SaslOptions {
         mechanism,
@@ -163,7 +187,11 @@ fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOp
             url: url.to_owned(),
             scope: settings.oauth_scope.clone(),
             ca: settings.oauth_tls_ca.clone(),
-            client_encoding: if settings.oauth_urlencode { ClientEncoding::Url } else { ClientEncoding::Plain },
+            client_encoding: if settings.oauth_urlencode {
+                ClientEncoding::Url
+            } else {
+                ClientEncoding::Plain
+            },
         }),
         extensions: settings.oauth_extensions.clone(),
     }
@@ -204,7 +232,13 @@ pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, S
     for broker in &kafka.brokers {
         let query = async {
             let connection = Connection::open(broker, &kafka.connect).await?;
-            Ok::<_, WireError>(connection.topology(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT).await?.body.cluster_id)
+            Ok::<_, WireError>(
+                connection
+                    .topology(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT)
+                    .await?
+                    .body
+                    .cluster_id,
+            )
         };
         match query.await {
             Ok(Some(id)) => return Ok(ClusterId(id)),

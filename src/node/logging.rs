@@ -11,7 +11,10 @@ use crate::command_language::output::OutputFormat;
 
 /// Starts logging from this level on. The environment variable `TANIST_LOG` sets another filter.
 pub(crate) fn start(output: OutputFormat, level: LevelFilter) {
-    let filter = EnvFilter::builder().with_default_directive(level.into()).with_env_var("TANIST_LOG").from_env_lossy();
+    let filter = EnvFilter::builder()
+        .with_default_directive(level.into())
+        .with_env_var("TANIST_LOG")
+        .from_env_lossy();
     // Fails if this process has set a logger already, as tests do. The first one stays in use.
     let _ = tracing::subscriber::set_global_default(lines(output, filter, io::stderr));
 }
@@ -20,7 +23,10 @@ fn lines<W>(output: OutputFormat, filter: EnvFilter, to: W) -> Box<dyn Subscribe
 where
     W: for<'writer> MakeWriter<'writer> + Send + Sync + 'static,
 {
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(to).with_ansi(false);
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(to)
+        .with_ansi(false);
     match output {
         OutputFormat::Table => Box::new(lines.finish()),
         OutputFormat::Json => Box::new(lines.json().finish()),
@@ -60,10 +66,15 @@ mod tests {
     #[test]
     fn log_lines_are_text_or_json() {
         let json = logged(OutputFormat::Json);
-        let [line] = json.lines().collect::<Vec<_>>()[..] else { panic!("{json}") };
+        let [line] = json.lines().collect::<Vec<_>>()[..] else {
+            panic!("{json}")
+        };
         let value: serde_json::Value = serde_json::from_str(line).unwrap();
         assert_eq!(value["level"], "WARN");
-        assert_eq!(value["fields"], serde_json::json!({ "message": "broker \"b2\" is fenced", "node": "3" }));
+        assert_eq!(
+            value["fields"],
+            serde_json::json!({ "message": "broker \"b2\" is fenced", "node": "3" })
+        );
         let text = logged(OutputFormat::Table);
         assert!(text.ends_with("broker \"b2\" is fenced node=3\n"), "{text}");
     }

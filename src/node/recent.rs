@@ -15,12 +15,17 @@ pub(super) struct Recent<T> {
 
 impl<T: Clone> Recent<T> {
     pub(super) fn for_duration(keep_for: Duration) -> Self {
-        Self { keep_for, last: Mutex::new(None) }
+        Self {
+            keep_for,
+            last: Mutex::new(None),
+        }
     }
 
     pub(super) fn has_expired(&self) -> bool {
         // While somebody waits for the answer, it is locked.
-        self.last.try_lock().is_ok_and(|last| last.as_ref().is_none_or(|(at, _)| !self.is_valid(*at)))
+        self.last
+            .try_lock()
+            .is_ok_and(|last| last.as_ref().is_none_or(|(at, _)| !self.is_valid(*at)))
     }
 
     fn is_valid(&self, at: Instant) -> bool {

@@ -29,7 +29,16 @@ pub(super) fn cluster() -> ClusterId {
 
 pub(super) fn record(wall_ms: u64, body: Body) -> Record {
     let (at, written_by, term, policy) = (LogTime(wall_ms), NodeId(1), Term(1), Digest([3; 32]));
-    Record { version: RECORD_VERSION, at, wall_ms, written_by, term, policy, incident: None, body }
+    Record {
+        version: RECORD_VERSION,
+        at,
+        wall_ms,
+        written_by,
+        term,
+        policy,
+        incident: None,
+        body,
+    }
 }
 
 /// Returns the records as a history that begins with the first one.
@@ -44,13 +53,22 @@ pub(super) fn chained(records: &[Record]) -> Vec<NewRecord> {
 }
 
 pub(super) fn audit_options(dir: &Path, node: u64) -> AuditOptions {
-    let identity = Identity { node: NodeId(node), cluster: cluster() };
-    AuditOptions { dir: dir.to_owned(), identity, answer_within: Duration::from_secs(60) }
+    let identity = Identity {
+        node: NodeId(node),
+        cluster: cluster(),
+    };
+    AuditOptions {
+        dir: dir.to_owned(),
+        identity,
+        answer_within: Duration::from_secs(60),
+    }
 }
 
 /// Opens the audit log in the data directory `dir`.
 pub(super) async fn store(dir: &Path, node: u64, expected: ChainHead) -> (AuditStore, OpenedStore) {
-    AuditStore::open(audit_options(&dir.join("audit"), node), expected).await.unwrap()
+    AuditStore::open(audit_options(&dir.join("audit"), node), expected)
+        .await
+        .unwrap()
 }
 
 fn store_id(node: u64) -> [u8; 16] {
@@ -60,26 +78,75 @@ fn store_id(node: u64) -> [u8; 16] {
 pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
     // All tests share one authority.
     static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
-        let (folder, hosts) = (tempfile::tempdir().unwrap(), ["localhost"; 3].map(str::to_owned));
+        let (folder, hosts) = (
+            tempfile::tempdir().unwrap(),
+            ["localhost"; 3].map(str::to_owned),
+        );
         certificates::issue(&hosts, folder.path()).unwrap();
         folder
     });
     let (node, store_id) = (NodeId(node), store_id(node));
-    let file = |kind: &str| FOLDER.path().join(format!("{}.{kind}", certificate_name(node)));
-    let tls = TlsFiles { ca: FOLDER.path().join(AUTHORITY), certificate: file("crt"), key: file("key") };
-    let identity = PeerIdentity { cluster: cluster(), node, store_id, config_fingerprint: [0; 32] };
+    let file = |kind: &str| {
+        FOLDER
+            .path()
+            .join(format!("{}.{kind}", certificate_name(node)))
+    };
+    let tls = TlsFiles {
+        ca: FOLDER.path().join(AUTHORITY),
+        certificate: file("crt"),
+        key: file("key"),
+    };
+    let identity = PeerIdentity {
+        cluster: cluster(),
+        node,
+        store_id,
+        config_fingerprint: [0; 32],
+    };
     let listen = ([127, 0, 0, 1], 0).into();
-    let options = LinkOptions { identity, listen, peers, tls, known_store_ids: BTreeMap::new() };
+    let options = LinkOptions {
+        identity,
+        listen,
+        peers,
+        tls,
+        known_store_ids: BTreeMap::new(),
+    };
     let (events, inbound) = mpsc::channel(64);
     (PeerLinks::start(options, events).await.unwrap(), inbound)
 }
 
 /// Starts the Raft log of a node in a new group of the nodes 1 to `last_node`.
-pub(super) fn start_ledger(dir: &Path, node: u64, last_node: u64, (links, inbound): Links) -> StartedLedger {
-    let (owner, raft) = (StoreOwner { cluster: cluster(), node: NodeId(node) }, dir.join("raft"));
+pub(super) fn start_ledger(
+    dir: &Path,
+    node: u64,
+    last_node: u64,
+    (links, inbound): Links,
+) -> StartedLedger {
+    let (owner, raft) = (
+        StoreOwner {
+            cluster: cluster(),
+            node: NodeId(node),
+        },
+        dir.join("raft"),
+    );
     let members = || (1..=last_node).map(NodeId);
-    RaftStore::init(&raft, &owner, store_id(node), &RecoveredState::bootstrap(Members::voters(members()))).unwrap();
+    RaftStore::init(
+        &raft,
+        &owner,
+        store_id(node),
+        &RecoveredState::bootstrap(Members::voters(members())),
+    )
+    .unwrap();
     let peer = PeerOptions::new(NodeId(node), node);
-    let options = LedgerOptions { peer, recover_bytes_max: 1 << 20, configured_members: members().collect() };
-    ledger::start(options, RaftStore::open(&raft, &owner).unwrap(), Some(links), inbound).unwrap()
+    let options = LedgerOptions {
+        peer,
+        recover_bytes_max: 1 << 20,
+        configured_members: members().collect(),
+    };
+    ledger::start(
+        options,
+        RaftStore::open(&raft, &owner).unwrap(),
+        Some(links),
+        inbound,
+    )
+    .unwrap()
 }

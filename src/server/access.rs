@@ -1,7 +1,7 @@
 //! Finds out who sent an HTTP request, and what that person may do.
 //!
-//! A token, a client certificate or a session of the web page names the person. On the node's own machine, everybody may
-//! also read without any of these, unless a setting forbids it.
+//! A token, a client certificate or a session of the web page names the person. On the node's own
+//! machine, everybody may also read without any of these, unless a setting forbids it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -36,7 +36,11 @@ pub struct Visitor {
 
 impl Visitor {
     /// Returns the request in the name of this person, or a refusal if the role does not permit it.
-    pub(crate) fn request(&self, id: RequestId, body: RequestBody) -> Result<OperatorRequest, RequestRefusal> {
+    pub(crate) fn request(
+        &self,
+        id: RequestId,
+        body: RequestBody,
+    ) -> Result<OperatorRequest, RequestRefusal> {
         let (by, needed) = (self.person.clone(), body.rule().role);
         if self.role < needed {
             return Err(RequestRefusal::MissingRole { by, needed });
@@ -45,13 +49,19 @@ impl Visitor {
     }
 }
 
-/// Where people sign in with the account of their company (OpenID Connect). Each error says what to correct.
+/// Where people sign in with the account of their company (OpenID Connect). Each error says what to
+/// correct.
 pub trait IdentityProvider: std::fmt::Debug + Send + Sync {
     /// Prepares a sign-in. Afterwards, the provider sends the person to the address `back_to`.
     fn begin(&self, back_to: String) -> BoxFuture<'_, Result<SignIn, String>>;
 
     /// Returns the person for a code from the provider.
-    fn finish(&self, back_to: String, code: String, secrets: SignInSecrets) -> BoxFuture<'_, Result<Person, String>>;
+    fn finish(
+        &self,
+        back_to: String,
+        code: String,
+        secrets: SignInSecrets,
+    ) -> BoxFuture<'_, Result<Person, String>>;
 }
 
 /// A person who is about to sign in.
@@ -74,7 +84,8 @@ pub struct SignInSecrets {
 /// The people who have signed in on the web page of this node, the latest last.
 pub type Sessions = Arc<Mutex<Vec<Session>>>;
 
-/// Browsers send cookies to all ports of a machine. So the cookie is not the person's token, and ends.
+/// Browsers send cookies to all ports of a machine. So the cookie is not the person's token, and
+/// ends.
 #[derive(Debug)]
 pub struct Session {
     /// The digest of the cookie.
@@ -93,8 +104,8 @@ pub struct Access {
     pub local: Visitor,
     pub provider: Option<Arc<dyn IdentityProvider>>,
     pub sessions: Sessions,
-    /// The token that `tanist watch` prints at its start. It lets people read, also from other machines without TLS, because
-    /// in a container all visitors seem to come from there.
+    /// The token that `tanist watch` prints at its start. It lets people read, also from other
+    /// machines without TLS, because in a container all visitors seem to come from there.
     pub start_token: Option<StartToken>,
 }
 
@@ -122,9 +133,12 @@ impl Denied {
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Anonymous => "Sign in first, or send a token as `Authorization: Bearer TOKEN`.",
-            Self::WrongToken => "This token is not valid: create one with `tanist people token NAME`.",
+            Self::WrongToken => {
+                "This token is not valid: create one with `tanist people token NAME`."
+            }
             Self::PlainText => {
-                "From other machines, this needs TLS: set http.tls, or use an SSH tunnel: ssh -L 7403:localhost:7403 NODE"
+                "From other machines, this needs TLS: set http.tls, or use an SSH tunnel: ssh -L \
+                 7403:localhost:7403 NODE"
             }
         }
     }
@@ -142,19 +156,33 @@ impl Access {
         if let Some(visitor) = session_cookie(headers).and_then(|cookie| self.signed_in(&cookie)) {
             return Ok(visitor);
         }
-        let with_certificate = client.person.clone().and_then(|person| self.visitor_named(person));
-        // A web site could let its own name point to this machine, and then read the page in its visitors' browsers.
-        let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        let with_certificate = client
+            .person
+            .clone()
+            .and_then(|person| self.visitor_named(person));
+        // A web site could let its own name point to this machine, and then read the page in its
+        // visitors' browsers.
+        let host = headers
+            .get(HOST)
+            .and_then(|host| host.to_str().ok())
+            .unwrap_or_default();
         // Behind a proxy on this machine, visitors from everywhere look local.
-        let is_forwarded = headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
+        let is_forwarded =
+            headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
         let may_read = self.local.role != UserRole::Excluded;
-        let here = || (may_read && is_local && !is_forwarded && is_this_machine(host)).then(|| self.local.clone());
+        let here = || {
+            (may_read && is_local && !is_forwarded && is_this_machine(host))
+                .then(|| self.local.clone())
+        };
         with_certificate.or_else(here).ok_or(Denied::Anonymous)
     }
 
-    /// Returns whether this client may send a token. Usually, it must be encrypted, or stay within this machine.
+    /// Returns whether this client may send a token. Usually, it must be encrypted, or stay within
+    /// this machine.
     pub(super) fn accepts_tokens_from(&self, client: &Client) -> bool {
-        client.is_encrypted || client.address.ip().to_canonical().is_loopback() || self.start_token.is_some()
+        client.is_encrypted
+            || client.address.ip().to_canonical().is_loopback()
+            || self.start_token.is_some()
     }
 
     /// Returns whether the visitor has signed in. Otherwise, it only is on this machine.
@@ -164,17 +192,26 @@ impl Access {
 
     /// Returns the owner of a token.
     pub(super) fn owner(&self, token: &str) -> Option<Visitor> {
-        self.owner_of_start_token(token).or_else(|| self.visitor_named(self.people.owner_of(token)?))
+        self.owner_of_start_token(token)
+            .or_else(|| self.visitor_named(self.people.owner_of(token)?))
     }
 
     pub(super) fn owner_of_start_token(&self, token: &str) -> Option<Visitor> {
-        let is_valid = self.start_token.as_ref().is_some_and(|valid| valid.0 == digest(token));
-        is_valid.then(|| Visitor { person: Person("somebody with the token".to_owned()), role: UserRole::Reader })
+        let is_valid = self
+            .start_token
+            .as_ref()
+            .is_some_and(|valid| valid.0 == digest(token));
+        is_valid.then(|| Visitor {
+            person: Person("somebody with the token".to_owned()),
+            role: UserRole::Reader,
+        })
     }
 
     fn signed_in(&self, cookie: &str) -> Option<Visitor> {
         let (digest, sessions) = (digest(cookie), self.sessions());
-        let session = sessions.iter().find(|session| session.digest == digest && self.is_valid(session))?;
+        let session = sessions
+            .iter()
+            .find(|session| session.digest == digest && self.is_valid(session))?;
         self.visitor_named(session.person.clone())
     }
 
@@ -186,12 +223,19 @@ impl Access {
         !session.timer.is_finished() && self.people.changes_of(&session.person) == session.changes
     }
 
-    /// Returns the cookie for somebody who has proved who they are, or `None` if the system has no random numbers.
+    /// Returns the cookie for somebody who has proved who they are, or `None` if the system has no
+    /// random numbers.
     pub(super) fn open_session(&self, person: &Person) -> Option<String> {
         let cookie = create_token()?;
         let mut sessions = self.sessions();
         sessions.retain(|session| self.is_valid(session));
-        let own = || sessions.iter().enumerate().filter(|(_, session)| session.person == *person).map(|(at, _)| at);
+        let own = || {
+            sessions
+                .iter()
+                .enumerate()
+                .filter(|(_, session)| session.person == *person)
+                .map(|(at, _)| at)
+        };
         let (count, oldest) = (own().count(), own().next());
         if let Some(oldest) = oldest
             && SESSIONS_PER_PERSON_MAX <= count
@@ -221,7 +265,9 @@ impl Access {
 
 fn token_of_program(headers: &HeaderMap) -> Option<String> {
     let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    header.strip_prefix("Bearer ").map(|token| token.trim().to_owned())
+    header
+        .strip_prefix("Bearer ")
+        .map(|token| token.trim().to_owned())
 }
 
 /// Returns the session of somebody who has signed in.
@@ -232,13 +278,22 @@ pub(super) fn session_cookie(headers: &HeaderMap) -> Option<String> {
 pub(super) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
     let cookies = headers.get(COOKIE)?.to_str().ok()?.split(';');
     let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-    pairs.find(|(own, _)| *own == name).map(|(_, value)| value.to_owned())
+    pairs
+        .find(|(own, _)| *own == name)
+        .map(|(_, value)| value.to_owned())
 }
 
 /// Returns whether a `Host` header names this machine.
 pub(super) fn is_this_machine(host: &str) -> bool {
-    let name = host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
-    name == "localhost" || name == "[::1]" || name.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| ip.is_loopback())
+    let name = host.rsplit_once(':').map_or(
+        host,
+        |(name, port)| if port.ends_with(']') { host } else { name },
+    );
+    name == "localhost"
+        || name == "[::1]"
+        || name
+            .parse::<std::net::Ipv4Addr>()
+            .is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -248,47 +303,100 @@ mod tests {
     use tanist_model::tanist_setting::ChangedSettings;
 
     fn client(address: &str, is_encrypted: bool) -> Client {
-        Client { address: address.parse().unwrap(), is_encrypted, person: None }
+        Client {
+            address: address.parse().unwrap(),
+            is_encrypted,
+            person: None,
+        }
     }
 
     fn headers(pairs: &[(axum::http::HeaderName, &str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| (name.clone(), value.parse().unwrap()))
+            .collect()
     }
 
     #[tokio::test]
     async fn tokens_name_their_owner_until_they_are_revoked() {
         let (olga, token) = (Person("olga".to_owned()), create_token().unwrap());
         let (change, people) = one_person("olga", UserRole::Operator, &token);
-        let local = Visitor { person: Person("somebody".to_owned()), role: UserRole::Reader };
-        let mut access =
-            Access { people, local: local.clone(), provider: None, sessions: Sessions::default(), start_token: None };
+        let local = Visitor {
+            person: Person("somebody".to_owned()),
+            role: UserRole::Reader,
+        };
+        let mut access = Access {
+            people,
+            local: local.clone(),
+            provider: None,
+            sessions: Sessions::default(),
+            start_token: None,
+        };
         let remote = client("192.0.2.1:5000", true);
         let bearer = headers(&[(AUTHORIZATION, &format!("Bearer {token}"))]);
-        let operator = Visitor { person: olga.clone(), role: UserRole::Operator };
+        let operator = Visitor {
+            person: olga.clone(),
+            role: UserRole::Operator,
+        };
         assert_eq!(access.visitor(&remote, &bearer), Ok(operator.clone()));
         let session = access.open_session(&olga).unwrap();
         let cookie = headers(&[(COOKIE, &format!("a=b; {SESSION_COOKIE}={session}"))]);
         assert_eq!(access.visitor(&remote, &cookie), Ok(operator));
         let session_as_token = headers(&[(AUTHORIZATION, &format!("Bearer {session}"))]);
-        assert_eq!(access.visitor(&remote, &session_as_token), Err(Denied::WrongToken));
-        assert_eq!(access.visitor(&client("192.0.2.1:5000", false), &bearer), Err(Denied::PlainText));
-        assert_eq!(access.visitor(&remote, &headers(&[])), Err(Denied::Anonymous));
+        assert_eq!(
+            access.visitor(&remote, &session_as_token),
+            Err(Denied::WrongToken)
+        );
+        assert_eq!(
+            access.visitor(&client("192.0.2.1:5000", false), &bearer),
+            Err(Denied::PlainText)
+        );
+        assert_eq!(
+            access.visitor(&remote, &headers(&[])),
+            Err(Denied::Anonymous)
+        );
         let here = client("127.0.0.1:5000", false);
-        assert_eq!(access.visitor(&here, &headers(&[(HOST, "localhost:7403")])), Ok(local));
-        assert_eq!(access.visitor(&here, &headers(&[(HOST, "evil.example")])), Err(Denied::Anonymous));
+        assert_eq!(
+            access.visitor(&here, &headers(&[(HOST, "localhost:7403")])),
+            Ok(local)
+        );
+        assert_eq!(
+            access.visitor(&here, &headers(&[(HOST, "evil.example")])),
+            Err(Denied::Anonymous)
+        );
         change.send_replace(ChangedSettings::new());
         assert_eq!(access.visitor(&remote, &bearer), Err(Denied::WrongToken));
-        assert_eq!(access.visitor(&remote, &cookie), Err(Denied::Anonymous), "the session ends with the token");
+        assert_eq!(
+            access.visitor(&remote, &cookie),
+            Err(Denied::Anonymous),
+            "the session ends with the token"
+        );
         access.local.role = UserRole::Excluded;
-        assert_eq!(access.visitor(&here, &headers(&[(HOST, "localhost:7403")])), Err(Denied::Anonymous));
+        assert_eq!(
+            access.visitor(&here, &headers(&[(HOST, "localhost:7403")])),
+            Err(Denied::Anonymous)
+        );
     }
 
     #[test]
     fn only_names_of_this_machine_are_local() {
-        for host in ["localhost", "localhost:9191", "127.0.0.1:9191", "[::1]:9191", "[::1]", "127.0.0.1"] {
+        for host in [
+            "localhost",
+            "localhost:9191",
+            "127.0.0.1:9191",
+            "[::1]:9191",
+            "[::1]",
+            "127.0.0.1",
+        ] {
             assert!(is_this_machine(host), "{host}");
         }
-        for host in ["", "evil.example", "localhost.evil.example:9191", "192.0.2.1:9191", "[2001:db8::1]:9191"] {
+        for host in [
+            "",
+            "evil.example",
+            "localhost.evil.example:9191",
+            "192.0.2.1:9191",
+            "[2001:db8::1]:9191",
+        ] {
             assert!(!is_this_machine(host), "{host}");
         }
     }

@@ -1,4 +1,5 @@
-//! The address to which the command line sends its requests, on the Unix socket and on the HTTP port.
+//! The address to which the command line sends its requests, on the Unix socket and on the HTTP
+//! port.
 //!
 //! Only `tanist` itself uses it. Other programs use [`super::rest`].
 
@@ -20,14 +21,17 @@ use super::page::site::Answer;
 use super::rest::{problem, refuse_unless_json};
 use super::routes::Sender;
 use tanist_model::ids::RequestId;
-use tanist_model::operator::{OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{
+    OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
+};
 
 pub(crate) const PATH: &str = "/api/command-line";
 
 /// Further requests are refused as busy, so that they do not queue behind one that hangs.
 const CONCURRENT_REQUESTS_MAX: usize = 64;
 
-/// How much longer than the trio the server may take. A slow disk can delay answers from the audit log.
+/// How much longer than the trio the server may take. A slow disk can delay answers from the audit
+/// log.
 const ANSWER_MARGIN: Duration = Duration::from_secs(3);
 
 /// What the command line sends. The answer is an [`OperatorResponse`].
@@ -41,7 +45,9 @@ pub(crate) struct Envelope<Body> {
 
 /// Returns the route. Each request must carry its [`Visitor`].
 pub(super) fn router(answer: Answer) -> Router {
-    Router::new().route(PATH, post(receive)).with_state((answer, Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX))))
+    Router::new()
+        .route(PATH, post(receive))
+        .with_state((answer, Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX))))
 }
 
 async fn receive(
@@ -54,14 +60,22 @@ async fn receive(
         return refused;
     }
     let response = match read_request(&json, visitor) {
-        Err(error) => return problem(StatusCode::BAD_REQUEST, &format!("invalid request: {error}"), None),
+        Err(error) => {
+            return problem(
+                StatusCode::BAD_REQUEST,
+                &format!("invalid request: {error}"),
+                None,
+            );
+        }
         Ok(Err(refusal)) => OperatorResponse::Refused(refusal),
         Ok(Ok(request)) => match free.try_acquire() {
             Err(_) => OperatorResponse::Refused(RequestRefusal::Busy),
             Ok(_place) => {
                 let timeout = request.body.rule().within.saturating_add(ANSWER_MARGIN);
                 let unanswered = OperatorResponse::unanswered(&request.body);
-                tokio::time::timeout(timeout, answer(request)).await.unwrap_or(unanswered)
+                tokio::time::timeout(timeout, answer(request))
+                    .await
+                    .unwrap_or(unanswered)
             }
         },
     };
@@ -71,10 +85,15 @@ async fn receive(
     }
 }
 
-fn read_request(json: &[u8], visitor: Visitor) -> serde_json::Result<Result<OperatorRequest, RequestRefusal>> {
+fn read_request(
+    json: &[u8],
+    visitor: Visitor,
+) -> serde_json::Result<Result<OperatorRequest, RequestRefusal>> {
     // A newer program may send a body that this node cannot read.
     if OPERATOR_VERSION < serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(json)?.version {
-        return Ok(Err(RequestRefusal::UnsupportedVersion { newest_supported: OPERATOR_VERSION }));
+        return Ok(Err(RequestRefusal::UnsupportedVersion {
+            newest_supported: OPERATOR_VERSION,
+        }));
     }
     let Envelope::<RequestBody> { id, body, .. } = serde_json::from_slice(json)?;
     Ok(visitor.request(id, body))
@@ -89,13 +108,29 @@ mod tests {
     #[test]
     fn malformed_request_and_newer_version_are_refused() {
         let read = |version: u32, body: &str| {
-            let visitor = Visitor { person: Person("olga".to_owned()), role: UserRole::Admin };
-            read_request(format!(r#"{{"version":{version},"id":1,"body":{body}}}"#).as_bytes(), visitor)
+            let visitor = Visitor {
+                person: Person("olga".to_owned()),
+                role: UserRole::Admin,
+            };
+            read_request(
+                format!(r#"{{"version":{version},"id":1,"body":{body}}}"#).as_bytes(),
+                visitor,
+            )
         };
         assert!(matches!(read(1, r#""status""#), Ok(Ok(_))));
-        for nonsense in ["", "{}", r#""unknown""#, r#"{"pause":{"reason":"a\u001bb"}}"#] {
+        for nonsense in [
+            "",
+            "{}",
+            r#""unknown""#,
+            r#"{"pause":{"reason":"a\u001bb"}}"#,
+        ] {
             assert!(read(1, nonsense).is_err(), "{nonsense}");
         }
-        assert_eq!(read(2, r#""unknown""#).unwrap(), Err(RequestRefusal::UnsupportedVersion { newest_supported: 1 }));
+        assert_eq!(
+            read(2, r#""unknown""#).unwrap(),
+            Err(RequestRefusal::UnsupportedVersion {
+                newest_supported: 1
+            })
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! The HTTP port: `/livez`, `/readyz` and `/metrics` for monitoring, and the routes of the web page and the API.
+//! The HTTP port: `/livez`, `/readyz` and `/metrics` for monitoring, and the routes of the web page
+//! and the API.
 //!
-//! Anybody may connect. So a request without a login is small and must arrive soon, and connections are shared fairly among
-//! the machines.
+//! Anybody may connect. So a request without a login is small and must arrive soon, and connections
+//! are shared fairly among the machines.
 
 use std::io;
 use std::net::SocketAddr;
@@ -74,12 +75,17 @@ pub struct HttpServer {
     thread: WebThread,
 }
 
-/// The thread of all connections. However much strangers ask, the rest of the node keeps its own threads.
+/// The thread of all connections. However much strangers ask, the rest of the node keeps its own
+/// threads.
 struct WebThread(Option<Runtime>);
 
 impl WebThread {
     fn start() -> io::Result<Self> {
-        let runtime = runtime::Builder::new_multi_thread().worker_threads(1).thread_name("web").enable_all().build()?;
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("web")
+            .enable_all()
+            .build()?;
         Ok(Self(Some(runtime)))
     }
 }
@@ -105,12 +111,18 @@ impl HttpServer {
 
     /// Uses HTTPS, with the newest certificate for each connection.
     pub fn with_tls(self, acceptors: Acceptors) -> Self {
-        Self { tls: Some(acceptors), ..self }
+        Self {
+            tls: Some(acceptors),
+            ..self
+        }
     }
 
     /// Shows the metrics only to those who may read the web page.
     pub fn with_private_metrics(self, access: Access) -> Self {
-        Self { metrics_access: Some(access), ..self }
+        Self {
+            metrics_access: Some(access),
+            ..self
+        }
     }
 
     /// Returns the address with the port that was actually bound.
@@ -130,18 +142,33 @@ impl HttpServer {
         };
         let (live, ready) = (page(MonitoringPage::Live), page(MonitoringPage::Ready));
         let access = self.metrics_access.clone();
-        let metrics = get(move |ConnectInfo(client): ConnectInfo<Client>, headers: HeaderMap| async move {
-            if let Some(Err(denied)) = access.map(|access| access.visitor(&client, &headers)) {
-                return (StatusCode::UNAUTHORIZED, format!("{}\n", denied.text())).into_response();
-            }
-            let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-            let format = TextFormat::accepted_by(accept);
-            respond(format.content_type(), answer(MonitoringPage::Metrics(format)).await)
-        });
-        let router = Router::new().route("/livez", live).route("/readyz", ready).route("/metrics", metrics);
+        let metrics = get(
+            move |ConnectInfo(client): ConnectInfo<Client>, headers: HeaderMap| async move {
+                if let Some(Err(denied)) = access.map(|access| access.visitor(&client, &headers)) {
+                    return (StatusCode::UNAUTHORIZED, format!("{}\n", denied.text()))
+                        .into_response();
+                }
+                let accept = headers
+                    .get(ACCEPT)
+                    .and_then(|value| value.to_str().ok())
+                    .unwrap_or_default();
+                let format = TextFormat::accepted_by(accept);
+                respond(
+                    format.content_type(),
+                    answer(MonitoringPage::Metrics(format)).await,
+                )
+            },
+        );
+        let router = Router::new()
+            .route("/livez", live)
+            .route("/readyz", ready)
+            .route("/metrics", metrics);
         let (router, mut tasks) = (router.merge(pages), JoinSet::new());
-        let mut places: Places<AbortHandle> = Places::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
-        let Some(thread) = self.thread.0.as_ref().map(Runtime::handle) else { return };
+        let mut places: Places<AbortHandle> =
+            Places::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
+        let Some(thread) = self.thread.0.as_ref().map(Runtime::handle) else {
+            return;
+        };
         loop {
             let Ok((stream, address)) = self.listener.accept().await else {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -171,7 +198,9 @@ pub(super) struct Client {
 fn respond(content_type: &'static str, page: Result<Bytes, PageUnavailable>) -> Response {
     match page {
         Ok(text) => ([(CONTENT_TYPE, content_type)], text).into_response(),
-        Err(PageUnavailable(reason)) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n").into_response(),
+        Err(PageUnavailable(reason)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, reason + "\n").into_response()
+        }
     }
 }
 
@@ -179,18 +208,31 @@ trait Stream: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
 
 /// Answers the requests of one connection until it is closed.
-async fn serve_connection(stream: TcpStream, address: SocketAddr, acceptor: Option<TlsAcceptor>, router: Router) {
+async fn serve_connection(
+    stream: TcpStream,
+    address: SocketAddr,
+    acceptor: Option<TlsAcceptor>,
+    router: Router,
+) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(WRITE_TIMEOUT));
     let stream = Box::pin(stream);
-    let client = Client { address, is_encrypted: acceptor.is_some(), person: None };
+    let client = Client {
+        address,
+        is_encrypted: acceptor.is_some(),
+        person: None,
+    };
     let (stream, client): (Pin<Box<dyn Stream>>, Client) = match acceptor {
         None => (stream, client),
         Some(acceptor) => {
             // The client may not use TLS, or may show a certificate of somebody unknown.
             let accepted = tokio::time::timeout(REQUEST_TIMEOUT, acceptor.accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
-            let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+            let certificate = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(|chain| chain.first());
             let person = certificate.and_then(|certificate| certificate_name(certificate));
             (Box::pin(stream), Client { person, ..client })
         }
@@ -200,13 +242,19 @@ async fn serve_connection(stream: TcpStream, address: SocketAddr, acceptor: Opti
         router.clone().oneshot(request.map(Body::new))
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).max_header_size(HEADER_BYTES_MAX);
+    http.timer(TokioTimer::new())
+        .header_read_timeout(REQUEST_TIMEOUT)
+        .max_header_size(HEADER_BYTES_MAX);
     // An error means that the client has gone, or did not keep to the rules.
     let _ = http.serve_connection(TokioIo::new(stream), answer).await;
 }
 
-/// Reads the whole body of a request before anybody uses it. Returns an answer if it is too large or too slow.
-pub(super) async fn with_whole_body(request: Request<Body>, bytes_max: usize) -> Result<Request<Body>, Response> {
+/// Reads the whole body of a request before anybody uses it. Returns an answer if it is too large
+/// or too slow.
+pub(super) async fn with_whole_body(
+    request: Request<Body>,
+    bytes_max: usize,
+) -> Result<Request<Body>, Response> {
     let (parts, mut body) = request.into_parts();
     let received = async {
         // Copy each part. A part of one byte can keep a buffer of several kilobytes in memory.
@@ -236,7 +284,9 @@ mod tests {
     use super::*;
 
     async fn start() -> SocketAddr {
-        let server = HttpServer::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
+        let server = HttpServer::bind(SocketAddr::from(([127, 0, 0, 1], 0)))
+            .await
+            .unwrap();
         let address = server.address().unwrap();
         let answer = |page| async move {
             match page {
@@ -251,7 +301,8 @@ mod tests {
     /// Returns the whole answer.
     async fn fetch(address: SocketAddr, path: &str, header: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{header}\r\n");
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{header}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
@@ -263,8 +314,20 @@ mod tests {
         let address = start().await;
         for (path, header, status, content_type, body) in [
             ("/livez", "", "200 OK", "text/plain; charset=utf-8", "Live"),
-            ("/readyz", "", "503 Service Unavailable", "text/plain; charset=utf-8", "no leader\n"),
-            ("/metrics", "", "200 OK", "text/plain; version=0.0.4; charset=utf-8", "Metrics(Prometheus)"),
+            (
+                "/readyz",
+                "",
+                "503 Service Unavailable",
+                "text/plain; charset=utf-8",
+                "no leader\n",
+            ),
+            (
+                "/metrics",
+                "",
+                "200 OK",
+                "text/plain; version=0.0.4; charset=utf-8",
+                "Metrics(Prometheus)",
+            ),
             (
                 "/metrics",
                 "Accept: application/openmetrics-text\r\n",
@@ -274,20 +337,29 @@ mod tests {
             ),
         ] {
             let answer = fetch(address, path, header).await;
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status}\r\n")), "{answer}");
-            assert!(answer.contains(&format!("content-type: {content_type}\r\n")), "{answer}");
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {status}\r\n")),
+                "{answer}"
+            );
+            assert!(
+                answer.contains(&format!("content-type: {content_type}\r\n")),
+                "{answer}"
+            );
             assert!(answer.ends_with(&format!("\r\n\r\n{body}")), "{answer}");
         }
         assert!(fetch(address, "/", "").await.starts_with("HTTP/1.1 404"));
     }
 
-    /// Opens connections from machines of their own, each of which sends only the beginning of a request.
+    /// Opens connections from machines of their own, each of which sends only the beginning of a
+    /// request.
     async fn begin_requests(address: SocketAddr, count: usize) -> Vec<TcpStream> {
         let mut slow = Vec::new();
         for number in 0..count {
             let machine = u8::try_from(2 + number / CONNECTIONS_PER_MACHINE_MAX).unwrap();
             let socket = TcpSocket::new_v4().unwrap();
-            socket.bind(SocketAddr::from(([127, 0, 0, machine], 0))).unwrap();
+            socket
+                .bind(SocketAddr::from(([127, 0, 0, machine], 0)))
+                .unwrap();
             let mut stream = socket.connect(address).await.unwrap();
             stream.write_all(b"GET /livez HTTP/1.1\r\n").await.unwrap();
             slow.push(stream);
@@ -298,8 +370,11 @@ mod tests {
     #[tokio::test]
     async fn slow_requests_of_many_machines_do_not_keep_others_out() {
         let address = start().await;
-        let _slow = begin_requests(address, CONNECTIONS_MAX + 2 * CONNECTIONS_PER_MACHINE_MAX).await;
-        let answer = tokio::time::timeout(Duration::from_secs(5), fetch(address, "/livez", "")).await.unwrap();
+        let _slow =
+            begin_requests(address, CONNECTIONS_MAX + 2 * CONNECTIONS_PER_MACHINE_MAX).await;
+        let answer = tokio::time::timeout(Duration::from_secs(5), fetch(address, "/livez", ""))
+            .await
+            .unwrap();
         assert!(answer.ends_with("Live"), "{answer}");
     }
 
@@ -307,7 +382,8 @@ mod tests {
     async fn request_that_does_not_arrive_in_time_is_closed() {
         let address = start().await;
         let mut slow = begin_requests(address, 1).await;
-        let end = tokio::time::timeout(2 * REQUEST_TIMEOUT, slow[0].read_to_end(&mut Vec::new())).await;
+        let end =
+            tokio::time::timeout(2 * REQUEST_TIMEOUT, slow[0].read_to_end(&mut Vec::new())).await;
         assert!(end.is_ok(), "the connection is still open");
     }
 

@@ -10,13 +10,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, prometheus_text, text};
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, prometheus_text, text,
+};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use strum::VariantArray;
 
 use tanist_core::monitor::groups::GroupReport;
-use tanist_core::monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
+use tanist_core::monitor::{
+    BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics,
+};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
 use tanist_model::login::LoginProblems;
@@ -38,7 +42,11 @@ pub enum TextFormat {
 impl TextFormat {
     /// Chooses the format by the `Accept` header of the request.
     pub fn accepted_by(header: &str) -> Self {
-        if header.contains("application/openmetrics-text") { Self::OpenMetrics } else { Self::Prometheus }
+        if header.contains("application/openmetrics-text") {
+            Self::OpenMetrics
+        } else {
+            Self::Prometheus
+        }
     }
 
     pub fn content_type(self) -> &'static str {
@@ -99,7 +107,11 @@ impl Collector for Metrics {
 fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics) -> fmt::Result {
     let counts = &replication.partitions;
     page.number("tanist_partitions", "All partitions", counts.partitions)?;
-    page.number("tanist_partitions_offline", "Partitions without a leader", counts.offline)?;
+    page.number(
+        "tanist_partitions_offline",
+        "Partitions without a leader",
+        counts.offline,
+    )?;
     page.number(
         "tanist_partitions_under_min_isr",
         "Partitions that refuse acks=all writes, because too few replicas are in sync",
@@ -115,7 +127,11 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "Partitions with a replica that is not in sync, except those that are being reassigned",
         counts.under_replicated,
     )?;
-    page.number("tanist_partitions_reassigning", "Partitions that are being reassigned", counts.reassigning)?;
+    page.number(
+        "tanist_partitions_reassigning",
+        "Partitions that are being reassigned",
+        counts.reassigning,
+    )?;
     page.number(
         "tanist_partitions_in_one_rack",
         "Partitions whose replicas are all in the same rack, although there are several racks",
@@ -136,41 +152,102 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "How long the slowest reassignment has made no progress",
         replication.reassignment_idle.as_secs_f64(),
     )?;
-    page.number("tanist_replication_throttles", "Topics with a replication throttle", replication.throttled_topics)
+    page.number(
+        "tanist_replication_throttles",
+        "Topics with a replication throttle",
+        replication.throttled_topics,
+    )
 }
 
-fn write_brokers(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics, metrics: &Metrics) -> fmt::Result {
+fn write_brokers(
+    page: &mut MetricsWriter<'_>,
+    replication: &ReplicationMetrics,
+    metrics: &Metrics,
+) -> fmt::Result {
     let (brokers, status) = (&replication.brokers, &metrics.status);
     let info = brokers.iter().map(|broker| {
-        let rack = broker.rack.as_ref().map(|rack| rack.0.clone()).unwrap_or_default();
-        let host = metrics.addresses.get(&broker.id).map(|(host, _)| host.clone()).unwrap_or_default();
-        ([("broker", broker.id.0.to_string()), ("rack", rack), ("host", host)], 1_u32)
+        let rack = broker
+            .rack
+            .as_ref()
+            .map(|rack| rack.0.clone())
+            .unwrap_or_default();
+        let host = metrics
+            .addresses
+            .get(&broker.id)
+            .map(|(host, _)| host.clone())
+            .unwrap_or_default();
+        (
+            [
+                ("broker", broker.id.0.to_string()),
+                ("rack", rack),
+                ("host", host),
+            ],
+            1_u32,
+        )
     });
-    page.gauge("tanist_broker_info", "Always 1. Joins the rack and the host to other metrics", info)?;
+    page.gauge(
+        "tanist_broker_info",
+        "Always 1. Joins the rack and the host to other metrics",
+        info,
+    )?;
     let mut each = |name, help, value: &dyn Fn(&BrokerReplicasView) -> Option<u64>| {
-        page.gauge(name, help, brokers.iter().filter_map(|broker| Some((broker_label(broker.id), value(broker)?))))
+        page.gauge(
+            name,
+            help,
+            brokers
+                .iter()
+                .filter_map(|broker| Some((broker_label(broker.id), value(broker)?))),
+        )
     };
-    each("tanist_broker_fenced", "Whether Kafka has taken the broker out of service", &|broker| {
-        Some(broker.state.is_out_of_service().into())
-    })?;
-    each("tanist_broker_votes_failed", "Number of Tanist nodes that cannot reach the broker", &|broker| {
-        let view = status.brokers.iter().find(|view| view.id == broker.id)?;
-        let failed = view.observations.values().filter(|seen| seen.reachability.is_unreachable());
-        u64::try_from(failed.count()).ok()
-    })?;
-    each("tanist_broker_leaders", "Partitions that the broker leads", &|broker| Some(broker.partitions_led.into()))?;
-    each("tanist_broker_replicas", "Replicas on the broker", &|broker| Some(broker.replicas.into()))?;
-    each("tanist_broker_replicas_out_of_sync", "Replicas on the broker that are not in the ISR", &|broker| {
-        Some(broker.replicas_out_of_sync.into())
-    })?;
+    each(
+        "tanist_broker_fenced",
+        "Whether Kafka has taken the broker out of service",
+        &|broker| Some(broker.state.is_out_of_service().into()),
+    )?;
+    each(
+        "tanist_broker_votes_failed",
+        "Number of Tanist nodes that cannot reach the broker",
+        &|broker| {
+            let view = status.brokers.iter().find(|view| view.id == broker.id)?;
+            let failed = view
+                .observations
+                .values()
+                .filter(|seen| seen.reachability.is_unreachable());
+            u64::try_from(failed.count()).ok()
+        },
+    )?;
+    each(
+        "tanist_broker_leaders",
+        "Partitions that the broker leads",
+        &|broker| Some(broker.partitions_led.into()),
+    )?;
+    each(
+        "tanist_broker_replicas",
+        "Replicas on the broker",
+        &|broker| Some(broker.replicas.into()),
+    )?;
+    each(
+        "tanist_broker_replicas_out_of_sync",
+        "Replicas on the broker that are not in the ISR",
+        &|broker| Some(broker.replicas_out_of_sync.into()),
+    )?;
     each(
         "tanist_broker_lag_records",
         "How many records the broker's slowest replica is behind its leader",
         &|broker| Some(broker.lag?.records),
     )?;
-    let lag_times = brokers.iter().filter_map(|broker| Some((broker_label(broker.id), broker.lag?.time.as_secs_f64())));
-    page.gauge("tanist_broker_lag_seconds", "How long the broker's slowest replica is behind its leader", lag_times)?;
-    let metadata_lags = replication.metadata_lags.iter().map(|(id, lag)| (broker_label(*id), lag.as_secs_f64()));
+    let lag_times = brokers
+        .iter()
+        .filter_map(|broker| Some((broker_label(broker.id), broker.lag?.time.as_secs_f64())));
+    page.gauge(
+        "tanist_broker_lag_seconds",
+        "How long the broker's slowest replica is behind its leader",
+        lag_times,
+    )?;
+    let metadata_lags = replication
+        .metadata_lags
+        .iter()
+        .map(|(id, lag)| (broker_label(*id), lag.as_secs_f64()));
     page.gauge(
         "tanist_broker_metadata_lag_seconds",
         "How long the broker has been behind in Kafka's metadata log",
@@ -180,20 +257,34 @@ fn write_brokers(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics,
 
 fn write_log_dirs(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics) -> fmt::Result {
     let mut each = |name, help, value: fn(&LogDirState) -> Option<u64>| {
-        let labels =
-            |broker: &BrokerId, dir: &LogDirState| [("broker", broker.0.to_string()), ("dir", dir.path.clone())];
+        let labels = |broker: &BrokerId, dir: &LogDirState| {
+            [("broker", broker.0.to_string()), ("dir", dir.path.clone())]
+        };
         let values = replication.log_dirs.iter();
-        page.gauge(name, help, values.filter_map(|(broker, dir)| Some((labels(broker, dir), value(dir)?))))
+        page.gauge(
+            name,
+            help,
+            values.filter_map(|(broker, dir)| Some((labels(broker, dir), value(dir)?))),
+        )
     };
-    each("tanist_log_dir_used_bytes", "Used space of the volume that the log directory is on", |dir| {
-        dir.volume_bytes.map(|(total, free)| total.saturating_sub(free))
-    })?;
-    each("tanist_log_dir_size_bytes", "Size of the volume that the log directory is on", |dir| {
-        dir.volume_bytes.map(|(total, _)| total)
-    })?;
-    each("tanist_log_dir_offline", "Whether Kafka has given up the log directory after an error", |dir| {
-        Some(dir.offline.into())
-    })
+    each(
+        "tanist_log_dir_used_bytes",
+        "Used space of the volume that the log directory is on",
+        |dir| {
+            dir.volume_bytes
+                .map(|(total, free)| total.saturating_sub(free))
+        },
+    )?;
+    each(
+        "tanist_log_dir_size_bytes",
+        "Size of the volume that the log directory is on",
+        |dir| dir.volume_bytes.map(|(total, _)| total),
+    )?;
+    each(
+        "tanist_log_dir_offline",
+        "Whether Kafka has given up the log directory after an error",
+        |dir| Some(dir.offline.into()),
+    )
 }
 
 fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt::Result {
@@ -208,18 +299,36 @@ fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt:
         "How often a replica that was not in sync has become leader, so that records may be lost",
         [(NO_LABELS, changes.unclean_elections)],
     )?;
-    let brokers = cluster.replication.iter().flat_map(|replication| &replication.brokers);
-    let shrinks = brokers
-        .clone()
-        .map(|broker| (broker_label(broker.id), changes.isr_shrinks.get(&broker.id).copied().unwrap_or_default()));
+    let brokers = cluster
+        .replication
+        .iter()
+        .flat_map(|replication| &replication.brokers);
+    let shrinks = brokers.clone().map(|broker| {
+        (
+            broker_label(broker.id),
+            changes
+                .isr_shrinks
+                .get(&broker.id)
+                .copied()
+                .unwrap_or_default(),
+        )
+    });
     page.counter(
         "tanist_isr_shrinks",
         "How often the broker has left ISRs after it was in all of them. A restart counts once",
         shrinks,
     )?;
-    let response_times =
-        brokers.filter_map(|broker| Some((broker_label(broker.id), cluster.response_times.get(&broker.id)?)));
-    page.histogram("tanist_broker_response_seconds", "Response time of the broker to this node's pings", response_times)
+    let response_times = brokers.filter_map(|broker| {
+        Some((
+            broker_label(broker.id),
+            cluster.response_times.get(&broker.id)?,
+        ))
+    });
+    page.histogram(
+        "tanist_broker_response_seconds",
+        "Response time of the broker to this node's pings",
+        response_times,
+    )
 }
 
 fn write_logins(page: &mut MetricsWriter<'_>, logins: &LoginProblems) -> fmt::Result {
@@ -230,49 +339,105 @@ fn write_logins(page: &mut MetricsWriter<'_>, logins: &LoginProblems) -> fmt::Re
     )?;
     page.number(
         "tanist_certificates_expiring",
-        "Certificates that this node needs for its connections, and that expire soon. tanist risks names them",
+        "Certificates that this node needs for its connections, and that expire soon. tanist \
+         risks names them",
         logins.expiring_certificates.len(),
     )
 }
 
-fn write_tanist(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics, status: &StatusView) -> fmt::Result {
-    let has_controller = cluster.has_controller.map(|has| (NO_LABELS, u32::from(has)));
-    page.gauge("tanist_controller_active", "Whether Kafka has an active controller", has_controller)?;
+fn write_tanist(
+    page: &mut MetricsWriter<'_>,
+    cluster: &ClusterMetrics,
+    status: &StatusView,
+) -> fmt::Result {
+    let has_controller = cluster
+        .has_controller
+        .map(|has| (NO_LABELS, u32::from(has)));
+    page.gauge(
+        "tanist_controller_active",
+        "Whether Kafka has an active controller",
+        has_controller,
+    )?;
     page.gauge(
         "tanist_controller_voters_behind",
         "Controllers that do not follow the active one",
         cluster.controllers_behind.map(|behind| (NO_LABELS, behind)),
     )?;
-    let answers = |heard_ago: Option<Duration>| heard_ago.is_some_and(|ago| ago <= NODE_SILENCE_MAX);
+    let answers =
+        |heard_ago: Option<Duration>| heard_ago.is_some_and(|ago| ago <= NODE_SILENCE_MAX);
     page.number(
         "tanist_quorum_nodes",
         "Tanist nodes that this node hears from, including itself",
-        status.nodes.iter().filter(|node| answers(node.heard_ago)).count(),
+        status
+            .nodes
+            .iter()
+            .filter(|node| answers(node.heard_ago))
+            .count(),
     )?;
-    page.number("tanist_paused", "Whether Tanist is paused", u32::from(status.paused.is_some()))?;
+    page.number(
+        "tanist_paused",
+        "Whether Tanist is paused",
+        u32::from(status.paused.is_some()),
+    )?;
     page.gauge(
         "tanist_observation_age_seconds",
         "Age of the data that this node has about the cluster",
         [([("source", "metadata")], cluster.metadata_age.as_secs_f64())],
     )?;
-    let mut findings: BTreeMap<FindingKind, u32> = FindingKind::VARIANTS.iter().map(|kind| (*kind, 0)).collect();
-    status.incidents.iter().for_each(|incident| *findings.entry(incident.kind).or_default() += 1);
-    let findings = findings.into_iter().map(|(kind, count)| ([("kind", kind.name())], count));
+    let mut findings: BTreeMap<FindingKind, u32> = FindingKind::VARIANTS
+        .iter()
+        .map(|kind| (*kind, 0))
+        .collect();
+    status
+        .incidents
+        .iter()
+        .for_each(|incident| *findings.entry(incident.kind).or_default() += 1);
+    let findings = findings
+        .into_iter()
+        .map(|(kind, count)| ([("kind", kind.name())], count));
     page.gauge("tanist_findings", "Open findings about brokers", findings)?;
-    let count = |wanted: fn(&PlanState) -> bool| status.plans.iter().filter(|plan| wanted(&plan.state)).count();
-    let is_held = |state: &Option<IncidentState>| matches!(state, Some(IncidentState::NoAction(Inaction::Held(_))));
+    let count = |wanted: fn(&PlanState) -> bool| {
+        status
+            .plans
+            .iter()
+            .filter(|plan| wanted(&plan.state))
+            .count()
+    };
+    let is_held = |state: &Option<IncidentState>| {
+        matches!(state, Some(IncidentState::NoAction(Inaction::Held(_))))
+    };
     let plans = [
-        ("waiting", count(|state| matches!(state, PlanState::PendingApproval { .. }))),
-        ("held", status.incidents.iter().filter(|incident| is_held(&incident.state)).count()),
-        ("running", count(|state| matches!(state, PlanState::InFlight))),
+        (
+            "waiting",
+            count(|state| matches!(state, PlanState::PendingApproval { .. })),
+        ),
+        (
+            "held",
+            status
+                .incidents
+                .iter()
+                .filter(|incident| is_held(&incident.state))
+                .count(),
+        ),
+        (
+            "running",
+            count(|state| matches!(state, PlanState::InFlight)),
+        ),
     ];
     page.gauge(
         "tanist_plans",
         "Plans for open incidents: waiting for approval, held back by Tanist's checks, or running",
         plans.map(|(state, count)| ([("state", state)], count)),
     )?;
-    let phases = cluster.failover_times.iter().map(|(phase, times)| ([("phase", <&str>::from(phase))], times));
-    page.histogram("tanist_failover_seconds", "Duration of each phase of a failover", phases)
+    let phases = cluster
+        .failover_times
+        .iter()
+        .map(|(phase, times)| ([("phase", <&str>::from(phase))], times));
+    page.histogram(
+        "tanist_failover_seconds",
+        "Duration of each phase of a failover",
+        phases,
+    )
 }
 
 type NoLabels = [(&'static str, &'static str); 0];
@@ -301,7 +466,9 @@ impl MetricsWriter<'_> {
         if values.peek().is_none() {
             return Ok(());
         }
-        let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        let mut metric = self
+            .0
+            .encode_descriptor(name, help, None, MetricType::Gauge)?;
         values.try_for_each(|(labels, value)| metric.encode_family(&labels)?.encode_gauge(&value))
     }
 
@@ -316,9 +483,13 @@ impl MetricsWriter<'_> {
         if values.peek().is_none() {
             return Ok(());
         }
-        let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Counter)?;
+        let mut metric = self
+            .0
+            .encode_descriptor(name, help, None, MetricType::Counter)?;
         values.try_for_each(|(labels, value)| {
-            metric.encode_family(&labels)?.encode_counter::<NoLabels, u64, f64>(&value, None)
+            metric
+                .encode_family(&labels)?
+                .encode_counter::<NoLabels, u64, f64>(&value, None)
         })
     }
 
@@ -332,14 +503,28 @@ impl MetricsWriter<'_> {
         if values.peek().is_none() {
             return Ok(());
         }
-        let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        let mut metric = self
+            .0
+            .encode_descriptor(name, help, None, MetricType::Histogram)?;
         values.try_for_each(|(labels, times)| {
             let below = times.buckets.iter().sum::<u64>();
-            let ends = BUCKETS.iter().map(Duration::as_secs_f64).chain([f64::INFINITY]);
-            let counts = times.buckets.iter().copied().chain([times.count.saturating_sub(below)]);
+            let ends = BUCKETS
+                .iter()
+                .map(Duration::as_secs_f64)
+                .chain([f64::INFINITY]);
+            let counts = times
+                .buckets
+                .iter()
+                .copied()
+                .chain([times.count.saturating_sub(below)]);
             let buckets: Vec<(f64, u64)> = ends.zip(counts).collect();
             let sum = times.sum.as_secs_f64();
-            metric.encode_family(&labels)?.encode_histogram::<NoLabels>(sum, times.count, &buckets, None)
+            metric.encode_family(&labels)?.encode_histogram::<NoLabels>(
+                sum,
+                times.count,
+                &buckets,
+                None,
+            )
         })
     }
 }

@@ -1,7 +1,8 @@
-//! The web page of a node. The server renders HTML, and `tanist.js` refreshes the parts that change.
+//! The web page of a node. The server renders HTML, and `tanist.js` refreshes the parts that
+//! change.
 //!
-//! Without JavaScript, everything works except the refresh. The page loads nothing from other hosts. It asks the node the same
-//! requests as the command line, and renders the same answers.
+//! Without JavaScript, everything works except the refresh. The page loads nothing from other
+//! hosts. It asks the node the same requests as the command line, and renders the same answers.
 
 mod alerts;
 mod answer;
@@ -54,13 +55,15 @@ use site::{PageError, Screen, Site};
 pub(super) use frame::problem;
 pub(super) use sign_in::address as sign_in_address;
 
-/// An open page receives at most one message in this time. It counts as out of date after 5 s without one.
+/// An open page receives at most one message in this time. It counts as out of date after 5 s
+/// without one.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// If a connection breaks, browsers wait this long before they open another one.
 const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 
-/// Each open page needs a connection. Streams of the API use up to 8 more. The rest is for Prometheus and health checks.
+/// Each open page needs a connection. Streams of the API use up to 8 more. The rest is for
+/// Prometheus and health checks.
 pub(crate) const OPEN_PAGES_MAX: usize = 128;
 
 #[derive(Clone)]
@@ -78,7 +81,11 @@ pub(super) fn router(site: Site) -> Router {
     let mut secret = [0; 32];
     let _ = SystemRandom::new().fill(&mut secret);
     let seal = Arc::new(Key::new(HMAC_SHA256, &secret));
-    let server = Server { site, free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)), seal };
+    let server = Server {
+        site,
+        free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)),
+        seal,
+    };
     Router::new()
         .route("/incidents/{id}/report.md", get(report))
         .route("/audit/export", get(export))
@@ -92,7 +99,12 @@ pub(super) fn router(site: Site) -> Router {
 /// Returns what everybody may read, also before signing in. It says nothing about the cluster.
 pub(super) fn public(access: Arc<Access>) -> Router {
     let asset = |content_type: &'static str, body: &'static str| {
-        get(move || async move { ([(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-cache")], body) })
+        get(move || async move {
+            (
+                [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-cache")],
+                body,
+            )
+        })
     };
     Router::new()
         .route("/sign-in", get(sign_in::page).post(sign_in::sign_in))
@@ -100,11 +112,26 @@ pub(super) fn public(access: Arc<Access>) -> Router {
         .route("/sign-in/callback", get(sign_in::finish))
         .route("/sign-out", post(sign_in::sign_out))
         .with_state(access)
-        .route("/tanist.css", asset("text/css; charset=utf-8", include_str!("page/tanist.css")))
-        .route("/tanist.js", asset("text/javascript; charset=utf-8", include_str!("page/tanist.js")))
-        .route("/icon.svg", asset("image/svg+xml", include_str!("page/icon.svg")))
+        .route(
+            "/tanist.css",
+            asset("text/css; charset=utf-8", include_str!("page/tanist.css")),
+        )
+        .route(
+            "/tanist.js",
+            asset(
+                "text/javascript; charset=utf-8",
+                include_str!("page/tanist.js"),
+            ),
+        )
+        .route(
+            "/icon.svg",
+            asset("image/svg+xml", include_str!("page/icon.svg")),
+        )
         // Browsers ask for this one if a text has no icon.
-        .route("/favicon.ico", asset("image/svg+xml", include_str!("page/icon.svg")))
+        .route(
+            "/favicon.ico",
+            asset("image/svg+xml", include_str!("page/icon.svg")),
+        )
 }
 
 /// Returns a page, or the stream that keeps an open page up to date.
@@ -115,7 +142,9 @@ async fn show(
     headers: HeaderMap,
 ) -> Response {
     let site = site.seen_by(visitor);
-    let Some(screen) = Screen::at(&uri) else { return PageError::NotFound.into_response() };
+    let Some(screen) = Screen::at(&uri) else {
+        return PageError::NotFound.into_response();
+    };
     if wants_updates(&headers) {
         return updates(free, REFRESH_INTERVAL, move || {
             let (site, screen) = (site.clone(), screen.clone());
@@ -132,11 +161,17 @@ async fn show(
 
 /// Returns whether the script of an open page asks, not a person.
 pub(crate) fn wants_updates(headers: &HeaderMap) -> bool {
-    headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/event-stream"))
+    headers
+        .get(ACCEPT)
+        .is_some_and(|accept| accept.as_bytes().starts_with(b"text/event-stream"))
 }
 
 /// Returns a report about an incident as Markdown.
-async fn report(State(server): State<Server>, Extension(visitor): Sender, Path(id): Path<String>) -> Response {
+async fn report(
+    State(server): State<Server>,
+    Extension(visitor): Sender,
+    Path(id): Path<String>,
+) -> Response {
     match incident::markdown(&server.site.seen_by(visitor), &id).await {
         Ok(text) => ([(CONTENT_TYPE, "text/markdown; charset=utf-8")], text).into_response(),
         Err(problem) => problem.into_response(),
@@ -147,8 +182,8 @@ async fn export(State(server): State<Server>, Extension(visitor): Sender) -> Res
     audit::export(server.site.seen_by(visitor)).await
 }
 
-/// Keeps an open page up to date: after each pause, sends the parts that have changed. `read` returns all parts, or
-/// `None` if the node does not answer.
+/// Keeps an open page up to date: after each pause, sends the parts that have changed. `read`
+/// returns all parts, or `None` if the node does not answer.
 pub(crate) fn updates<R, A>(free: Arc<Semaphore>, pause: Duration, read: R) -> Response
 where
     R: Fn() -> A + Send + 'static,
@@ -171,7 +206,11 @@ where
                     break parts;
                 }
             };
-            let mut message: String = now.iter().filter(|part| !sent.contains(part)).map(String::as_str).collect();
+            let mut message: String = now
+                .iter()
+                .filter(|part| !sent.contains(part))
+                .map(String::as_str)
+                .collect();
             if message.is_empty() {
                 // The script would consider a silent server dead. The title is short.
                 message.extend(now.first().map(String::as_str));

@@ -1,4 +1,5 @@
-//! What each person may do, and whose token it is. What an admin has changed comes before the settings file of the node.
+//! What each person may do, and whose token it is. What an admin has changed comes before the
+//! settings file of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,10 @@ impl From<BTreeMap<Person, UserRole>> for People {
 
 impl People {
     /// Takes the roles from the settings file, and what people have changed since.
-    pub fn new(roles: BTreeMap<Person, UserRole>, changed: watch::Receiver<ChangedSettings>) -> Self {
+    pub fn new(
+        roles: BTreeMap<Person, UserRole>,
+        changed: watch::Receiver<ChangedSettings>,
+    ) -> Self {
         Self { roles, changed }
     }
 
@@ -43,33 +47,57 @@ impl People {
 
     fn role_and_source(&self, person: &Person) -> Option<(UserRole, RoleSource)> {
         let changed = self.changed.borrow();
-        let changed = changed.get(&PersonSetting::Role(person.clone()).name()).and_then(|setting| {
-            let ChangedSetting { value, by, wall_ms, .. } = setting;
-            Some((value.parse().ok()?, RoleSource::ChangedBy { admin: by.clone(), wall_ms: *wall_ms }))
-        });
+        let changed = changed
+            .get(&PersonSetting::Role(person.clone()).name())
+            .and_then(|setting| {
+                let ChangedSetting {
+                    value, by, wall_ms, ..
+                } = setting;
+                Some((
+                    value.parse().ok()?,
+                    RoleSource::ChangedBy {
+                        admin: by.clone(),
+                        wall_ms: *wall_ms,
+                    },
+                ))
+            });
         changed.or_else(|| Some((self.role_in_file(person)?, RoleSource::SettingsFile)))
     }
 
     /// Returns the person to whom a token belongs.
     pub fn owner_of(&self, token: &str) -> Option<Person> {
         let digest = digest(token);
-        self.changed.borrow().iter().find_map(|(name, setting)| match PersonSetting::from_name(name) {
-            Some(PersonSetting::Token(person)) if setting.value == digest => Some(person),
-            _ => None,
+        self.changed.borrow().iter().find_map(|(name, setting)| {
+            match PersonSetting::from_name(name) {
+                Some(PersonSetting::Token(person)) if setting.value == digest => Some(person),
+                _ => None,
+            }
         })
     }
 
     /// Returns the last changes of a person's role and token.
     pub(super) fn changes_of(&self, person: &Person) -> Vec<ChangeId> {
-        let settings = [PersonSetting::Role(person.clone()), PersonSetting::Token(person.clone())];
+        let settings = [
+            PersonSetting::Role(person.clone()),
+            PersonSetting::Token(person.clone()),
+        ];
         let changed = self.changed.borrow();
-        settings.iter().filter_map(|setting| changed.get(&setting.name())).map(|setting| setting.change).collect()
+        settings
+            .iter()
+            .filter_map(|setting| changed.get(&setting.name()))
+            .map(|setting| setting.change)
+            .collect()
     }
 
     pub fn view(&self) -> PeopleView {
         let (mut known, mut with_token): (BTreeSet<Person>, BTreeSet<Person>) =
             (self.roles.keys().cloned().collect(), BTreeSet::new());
-        for setting in self.changed.borrow().keys().filter_map(|name| PersonSetting::from_name(name)) {
+        for setting in self
+            .changed
+            .borrow()
+            .keys()
+            .filter_map(|name| PersonSetting::from_name(name))
+        {
             match setting {
                 PersonSetting::Role(person) => drop(known.insert(person)),
                 PersonSetting::Token(person) => drop(with_token.insert(person)),
@@ -77,11 +105,22 @@ impl People {
         }
         known.extend(with_token.iter().cloned());
         let view = |person: Person| {
-            let (role, role_source) = self.role_and_source(&person).unwrap_or((UserRole::Reader, RoleSource::Default));
+            let (role, role_source) = self
+                .role_and_source(&person)
+                .unwrap_or((UserRole::Reader, RoleSource::Default));
             let has_token = with_token.contains(&person);
-            (person, PersonView { role, role_source, has_token })
+            (
+                person,
+                PersonView {
+                    role,
+                    role_source,
+                    has_token,
+                },
+            )
         };
-        PeopleView { people: known.into_iter().map(view).collect() }
+        PeopleView {
+            people: known.into_iter().map(view).collect(),
+        }
     }
 }
 
@@ -94,11 +133,24 @@ pub(super) mod tests {
     fn changed(setting: &PersonSetting, value: &str) -> (String, ChangedSetting) {
         let by = Person("root".to_owned()).into();
         let change = ChangeId(IncidentId(4));
-        (setting.name(), ChangedSetting { value: value.to_owned(), change, by, reason: None, wall_ms: 7 })
+        (
+            setting.name(),
+            ChangedSetting {
+                value: value.to_owned(),
+                change,
+                by,
+                reason: None,
+                wall_ms: 7,
+            },
+        )
     }
 
     /// Returns one person with this role and token. The channel changes what is known about people.
-    pub(crate) fn one_person(name: &str, role: UserRole, token: &str) -> (watch::Sender<ChangedSettings>, People) {
+    pub(crate) fn one_person(
+        name: &str,
+        role: UserRole,
+        token: &str,
+    ) -> (watch::Sender<ChangedSettings>, People) {
         let person = Person(name.to_owned());
         let token = changed(&PersonSetting::Token(person.clone()), &digest(token));
         let (change, seen) = watch::channel(ChangedSettings::from([token]));
@@ -111,16 +163,29 @@ pub(super) mod tests {
         let (change, seen) = watch::channel(ChangedSettings::new());
         let people = People::new(BTreeMap::from([(olga.clone(), UserRole::Operator)]), seen);
         let token = create_token().unwrap();
-        assert_eq!((people.role_of(&olga), people.owner_of(&token)), (Some(UserRole::Operator), None));
+        assert_eq!(
+            (people.role_of(&olga), people.owner_of(&token)),
+            (Some(UserRole::Operator), None)
+        );
         change.send_replace(ChangedSettings::from([
             changed(&PersonSetting::Role(olga.clone()), "reader"),
             changed(&PersonSetting::Token(ben.clone()), &digest(&token)),
         ]));
         assert_eq!(people.role_of(&olga), Some(UserRole::Reader));
         assert_eq!(people.owner_of(&token), Some(ben.clone()));
-        let person = |role_source, has_token| PersonView { role: UserRole::Reader, role_source, has_token };
-        let by_root = RoleSource::ChangedBy { admin: Person("root".to_owned()).into(), wall_ms: 7 };
-        let expected = BTreeMap::from([(ben, person(RoleSource::Default, true)), (olga, person(by_root, false))]);
+        let person = |role_source, has_token| PersonView {
+            role: UserRole::Reader,
+            role_source,
+            has_token,
+        };
+        let by_root = RoleSource::ChangedBy {
+            admin: Person("root".to_owned()).into(),
+            wall_ms: 7,
+        };
+        let expected = BTreeMap::from([
+            (ben, person(RoleSource::Default, true)),
+            (olga, person(by_root, false)),
+        ]);
         assert_eq!(people.view().people, expected);
     }
 }

@@ -1,6 +1,8 @@
-//! The HTTP API. Each request of the command line has an address, and the answers are those of `-o json`.
+//! The HTTP API. Each request of the command line has an address, and the answers are those of
+//! `-o json`.
 //!
-//! The types of requests and answers are the only definition: the description in OpenAPI is generated from them.
+//! The types of requests and answers are the only definition: the description in OpenAPI is
+//! generated from them.
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
@@ -27,7 +29,9 @@ use super::page::site::Site;
 use super::routes::Sender;
 use tanist_model::action::Action;
 use tanist_model::ids::{RecordIndex, RequestId};
-use tanist_model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{
+    AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal,
+};
 use tanist_text::render::{self, Style};
 
 /// How often a stream looks for new records.
@@ -55,12 +59,22 @@ struct Server {
 }
 
 pub(super) fn router(site: Site) -> Router {
-    let description = || async { ([(CONTENT_TYPE, "application/json")], DESCRIPTION.to_string()) };
+    let description = || async {
+        (
+            [(CONTENT_TYPE, "application/json")],
+            DESCRIPTION.to_string(),
+        )
+    };
     let mut router = Router::new()
         .route("/api/v1/openapi.json", get(description))
         .route("/api/v1/records", get(records))
         .route("/api/{*unknown}", any(unknown));
-    for name in DESCRIPTION.get("paths").and_then(Value::as_object).into_iter().flat_map(Map::keys) {
+    for name in DESCRIPTION
+        .get("paths")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(Map::keys)
+    {
         let request = name.trim_start_matches(PREFIX).to_owned();
         let method = if let Some(question) = question(&request) {
             get(move |server, sender| read(server, sender, question))
@@ -70,15 +84,24 @@ pub(super) fn router(site: Site) -> Router {
         router = router.route(name, method);
     }
     router = router.method_not_allowed_fallback(wrong_method);
-    router.with_state(Server { site, free: Arc::new(Semaphore::new(STREAMS_MAX)) })
+    router.with_state(Server {
+        site,
+        free: Arc::new(Semaphore::new(STREAMS_MAX)),
+    })
 }
 
 /// Returns a request that only asks and has no parameters.
 fn question(name: &str) -> Option<RequestBody> {
-    serde_json::from_value(name.into()).ok().filter(RequestBody::only_reads)
+    serde_json::from_value(name.into())
+        .ok()
+        .filter(RequestBody::only_reads)
 }
 
-async fn read(State(server): State<Server>, Extension(visitor): Sender, question: RequestBody) -> Response {
+async fn read(
+    State(server): State<Server>,
+    Extension(visitor): Sender,
+    question: RequestBody,
+) -> Response {
     respond(&server.site.seen_by(visitor).ask(question).await)
 }
 
@@ -97,45 +120,79 @@ async fn send(
         Ok(body) => body,
         Err(error) => return problem(error.status(), &error.body_text(), None),
     };
-    let parameters = if body.is_empty() { Ok(json!({})) } else { serde_json::from_slice::<Value>(&body) };
+    let parameters = if body.is_empty() {
+        Ok(json!({}))
+    } else {
+        serde_json::from_slice::<Value>(&body)
+    };
     let request = parameters.and_then(|parameters| match &parameters {
         // Requests without parameters are plain text in JSON.
-        Value::Object(none) if none.is_empty() => {
-            serde_json::from_value(name.as_str().into()).or_else(|_| serde_json::from_value(json!({ &name: {} })))
-        }
+        Value::Object(none) if none.is_empty() => serde_json::from_value(name.as_str().into())
+            .or_else(|_| serde_json::from_value(json!({ &name: {} }))),
         Value::Null => Err(serde::de::Error::custom("expected an object")),
         _ => serde_json::from_value(json!({ &name: parameters })),
     });
     let request: RequestBody = match request {
         Ok(request) => request,
-        Err(error) => return problem(StatusCode::BAD_REQUEST, &format!("Invalid parameters: {error}."), None),
+        Err(error) => {
+            return problem(
+                StatusCode::BAD_REQUEST,
+                &format!("Invalid parameters: {error}."),
+                None,
+            );
+        }
     };
-    let key = headers.get(IDEMPOTENCY_KEY).map(|key| request_id(&[key.as_bytes(), name.as_bytes(), &body]));
+    let key = headers
+        .get(IDEMPOTENCY_KEY)
+        .map(|key| request_id(&[key.as_bytes(), name.as_bytes(), &body]));
     respond(&server.site.seen_by(visitor).ask_once(request, key).await)
 }
 
-/// A web site cannot send JSON without asking the browser first. So it cannot use the rights of its visitors.
+/// A web site cannot send JSON without asking the browser first. So it cannot use the rights of its
+/// visitors.
 pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
-    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    (!is_json).then(|| problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Send the parameters as application/json.", None))
+    let is_json = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    (!is_json).then(|| {
+        problem(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "Send the parameters as application/json.",
+            None,
+        )
+    })
 }
 
 /// A repeated request has the same key and the same content, and is carried out only once.
 fn request_id(parts: &[&[u8]]) -> RequestId {
     let mut digest = Sha256::new();
-    parts.iter().for_each(|part| digest.update(Sha256::digest(part)));
+    parts
+        .iter()
+        .for_each(|part| digest.update(Sha256::digest(part)));
     let digest = digest.finalize();
-    let number = digest.first_chunk::<8>().copied().map(u64::from_be_bytes).unwrap_or_default();
+    let number = digest
+        .first_chunk::<8>()
+        .copied()
+        .map(u64::from_be_bytes)
+        .unwrap_or_default();
     // JSON readers that use floating-point numbers keep only 53 bits.
     RequestId(number >> 11)
 }
 
 async fn wrong_method() -> Response {
-    problem(StatusCode::METHOD_NOT_ALLOWED, "/api/v1/openapi.json says which method each request needs.", None)
+    problem(
+        StatusCode::METHOD_NOT_ALLOWED,
+        "/api/v1/openapi.json says which method each request needs.",
+        None,
+    )
 }
 
 async fn unknown() -> Response {
-    problem(StatusCode::NOT_FOUND, "There is no such request. /api/v1/openapi.json lists all of them.", None)
+    problem(
+        StatusCode::NOT_FOUND,
+        "There is no such request. /api/v1/openapi.json lists all of them.",
+        None,
+    )
 }
 
 fn respond(answer: &OperatorResponse) -> Response {
@@ -151,36 +208,61 @@ fn respond(answer: &OperatorResponse) -> Response {
         )
         | OperatorResponse::NotLeader { .. }
         | OperatorResponse::NoQuorum { .. } => StatusCode::SERVICE_UNAVAILABLE,
-        OperatorResponse::OutcomeUnknown | OperatorResponse::Refused(RequestRefusal::Unanswered) => {
-            StatusCode::GATEWAY_TIMEOUT
-        }
+        OperatorResponse::OutcomeUnknown
+        | OperatorResponse::Refused(RequestRefusal::Unanswered) => StatusCode::GATEWAY_TIMEOUT,
         OperatorResponse::Refused(_) | OperatorResponse::Superseded { .. } => StatusCode::CONFLICT,
         _ => StatusCode::OK,
     };
     match render::json::answer(answer) {
-        Ok(json) if status == StatusCode::OK => ([(CONTENT_TYPE, "application/json")], json).into_response(),
-        Ok(_) => problem(status, render::answer(answer, Style::plain(u16::MAX)).trim_end(), Some(answer)),
+        Ok(json) if status == StatusCode::OK => {
+            ([(CONTENT_TYPE, "application/json")], json).into_response()
+        }
+        Ok(_) => problem(
+            status,
+            render::answer(answer, Style::plain(u16::MAX)).trim_end(),
+            Some(answer),
+        ),
         Err(error) => problem(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), None),
     }
 }
 
 /// Says what went wrong, in the format of RFC 9457.
-pub(super) fn problem(status: StatusCode, detail: &str, answer: Option<&OperatorResponse>) -> Response {
+pub(super) fn problem(
+    status: StatusCode,
+    detail: &str,
+    answer: Option<&OperatorResponse>,
+) -> Response {
     let title = status.canonical_reason().unwrap_or("Error");
     let body = json!({
         "type": "about:blank", "title": title, "status": status.as_u16(), "detail": detail, "answer": answer,
         "actions": answer.map(render::json::actions_of).unwrap_or_default(),
     });
-    (status, [(CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
+    (
+        status,
+        [(CONTENT_TYPE, "application/problem+json")],
+        body.to_string(),
+    )
+        .into_response()
 }
 
-/// Sends each new record of the audit log. After a lost connection, browsers and libraries continue where they were.
-async fn records(State(server): State<Server>, Extension(visitor): Sender, headers: HeaderMap) -> Response {
+/// Sends each new record of the audit log. After a lost connection, browsers and libraries continue
+/// where they were.
+async fn records(
+    State(server): State<Server>,
+    Extension(visitor): Sender,
+    headers: HeaderMap,
+) -> Response {
     let Ok(place) = server.free.try_acquire_owned() else {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, "Too many streams are open.", None);
+        return problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "Too many streams are open.",
+            None,
+        );
     };
     let site = server.site.seen_by(visitor);
-    let seen = headers.get(LAST_EVENT).and_then(|last| last.to_str().ok()?.trim().parse::<u64>().ok());
+    let seen = headers
+        .get(LAST_EVENT)
+        .and_then(|last| last.to_str().ok()?.trim().parse::<u64>().ok());
     let last = match seen {
         Some(seen) => RecordIndex(seen),
         None => match site.ask(RequestBody::Status).await {
@@ -191,12 +273,17 @@ async fn records(State(server): State<Server>, Extension(visitor): Sender, heade
     // A client that reconnects before the first record continues here.
     let first = Event::default().id(last.0.to_string());
     let start = (site, last, Vec::<AuditEntry>::new(), place);
-    let stream =
-        unfold(start, |(site, mut last, mut waiting, place): (_, _, Vec<_>, OwnedSemaphorePermit)| async move {
+    let stream = unfold(
+        start,
+        |(site, mut last, mut waiting, place): (_, _, Vec<_>, OwnedSemaphorePermit)| async move {
             while waiting.is_empty() {
                 tokio::time::sleep(RECORDS_INTERVAL).await;
                 let since = Some(RecordIndex(last.0.saturating_add(1)));
-                let list = RequestBody::AuditList { limit: RECORDS_MAX, incident: None, since };
+                let list = RequestBody::AuditList {
+                    limit: RECORDS_MAX,
+                    incident: None,
+                    since,
+                };
                 // If the node cannot answer now, the next attempt continues at the same place.
                 if let OperatorResponse::Records(entries) = site.ask(list).await {
                     waiting = entries;
@@ -206,10 +293,16 @@ async fn records(State(server): State<Server>, Extension(visitor): Sender, heade
             let entry = waiting.pop()?;
             last = entry.index;
             let json = serde_json::to_string(&entry).unwrap_or_default();
-            let event = Event::default().event("record").id(last.0.to_string()).data(json);
+            let event = Event::default()
+                .event("record")
+                .id(last.0.to_string())
+                .data(json);
             Some((Ok::<_, Infallible>(event), (site, last, waiting, place)))
-        });
-    Sse::new(once(ready(Ok(first))).chain(stream)).keep_alive(KeepAlive::default()).into_response()
+        },
+    );
+    Sse::new(once(ready(Ok(first))).chain(stream))
+        .keep_alive(KeepAlive::default())
+        .into_response()
 }
 
 /// Describes the API in OpenAPI 3.1.
@@ -235,7 +328,9 @@ fn describe() -> Value {
         .collect();
     let paths: Map<String, Value> = variants::<RequestBody>(&mut generator)
         .into_iter()
-        .map(|(name, parameters, summary)| (format!("{PREFIX}{name}"), path(&name, parameters, &summary)))
+        .map(|(name, parameters, summary)| {
+            (format!("{PREFIX}{name}"), path(&name, parameters, &summary))
+        })
         .collect();
     let mut schemas = generator.take_definitions(true);
     schemas.insert("HttpAnswer".to_owned(), json!({ "oneOf": answers }));
@@ -256,8 +351,10 @@ fn describe() -> Value {
         "info": {
             "title": "Tanist",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Everything that the command line can do. /api/v1/records streams the audit log as server-sent \
-                            events. Without a token, you can only read, and only on the node's own machine.",
+            "description":
+                "Everything that the command line can do. /api/v1/records streams the audit log \
+                 as server-sent events. Without a token, you can only read, and only on the \
+                 node's own machine.",
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "paths": paths,
@@ -269,30 +366,58 @@ fn describe() -> Value {
     })
 }
 
-/// Returns the name of each variant of an enum, the schema of its content if it has any, and its description.
-fn variants<T: JsonSchema>(generator: &mut SchemaGenerator) -> Vec<(String, Option<Value>, String)> {
+/// Returns the name of each variant of an enum, the schema of its content if it has any, and its
+/// description.
+fn variants<T: JsonSchema>(
+    generator: &mut SchemaGenerator,
+) -> Vec<(String, Option<Value>, String)> {
     let schema = T::json_schema(generator).to_value();
     let mut found = Vec::new();
-    for one in schema.get("oneOf").and_then(Value::as_array).into_iter().flatten() {
-        let text = one.get("description").and_then(Value::as_str).unwrap_or_default().to_owned();
+    for one in schema
+        .get("oneOf")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+    {
+        let text = one
+            .get("description")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
         // Variants without content are constants, and those without a description share one list.
-        let constants = one.get("enum").and_then(Value::as_array).into_iter().flatten().chain(one.get("const"));
-        found.extend(constants.filter_map(|name| Some((name.as_str()?.to_owned(), None, text.clone()))));
-        let contents = one.get("properties").and_then(Value::as_object).into_iter().flatten();
-        found.extend(contents.map(|(name, content)| (name.clone(), Some(content.clone()), text.clone())));
+        let constants = one
+            .get("enum")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+            .chain(one.get("const"));
+        found.extend(
+            constants.filter_map(|name| Some((name.as_str()?.to_owned(), None, text.clone()))),
+        );
+        let contents = one
+            .get("properties")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flatten();
+        found.extend(
+            contents.map(|(name, content)| (name.clone(), Some(content.clone()), text.clone())),
+        );
     }
     found
 }
 
 /// Describes the address of one request.
 fn path(name: &str, parameters: Option<Value>, summary: &str) -> Value {
-    let content =
-        |kind: &str, schema: &str| json!({ kind: { "schema": { "$ref": format!("#/components/schemas/{schema}") } } });
+    let content = |kind: &str, schema: &str| json!({ kind: { "schema": { "$ref": format!("#/components/schemas/{schema}") } } });
     let responses = json!({
         "200": { "description": "The answer", "content": content("application/json", "HttpAnswer") },
         "default": { "description": "There is no answer", "content": content("application/problem+json", "HttpProblem") },
     });
-    let summary = if summary.is_empty() { name.replace('_', " ") } else { summary.replace('\n', " ") };
+    let summary = if summary.is_empty() {
+        name.replace('_', " ")
+    } else {
+        summary.replace('\n', " ")
+    };
     if question(name).is_some() {
         return json!({ "get": { "operationId": name, "summary": summary, "responses": responses } });
     }
@@ -317,8 +442,16 @@ mod tests {
     #[test]
     fn every_request_has_an_address() {
         let paths = DESCRIPTION.get("paths").unwrap().as_object().unwrap();
-        for (path, method) in [("status", "get"), ("why", "post"), ("pause", "post"), ("change", "post")] {
-            assert!(paths[&format!("/api/v1/{path}")].get(method).is_some(), "{path}: {paths:?}");
+        for (path, method) in [
+            ("status", "get"),
+            ("why", "post"),
+            ("pause", "post"),
+            ("change", "post"),
+        ] {
+            assert!(
+                paths[&format!("/api/v1/{path}")].get(method).is_some(),
+                "{path}: {paths:?}"
+            );
         }
         let schemas = DESCRIPTION.pointer("/components/schemas").unwrap();
         assert!(schemas.get("StatusView").is_some(), "{schemas}");
@@ -326,8 +459,17 @@ mod tests {
 
     #[test]
     fn same_key_gives_the_same_id() {
-        assert_eq!(request_id(&[b"key", b"pause"]), request_id(&[b"key", b"pause"]));
-        assert_ne!(request_id(&[b"key", b"pause"]), request_id(&[b"key", b"resume"]));
-        assert_ne!(request_id(&[b"key", b"pause"]), request_id(&[b"keyp", b"ause"]));
+        assert_eq!(
+            request_id(&[b"key", b"pause"]),
+            request_id(&[b"key", b"pause"])
+        );
+        assert_ne!(
+            request_id(&[b"key", b"pause"]),
+            request_id(&[b"key", b"resume"])
+        );
+        assert_ne!(
+            request_id(&[b"key", b"pause"]),
+            request_id(&[b"keyp", b"ause"])
+        );
     }
 }

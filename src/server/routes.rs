@@ -1,12 +1,14 @@
-//! Everything that a node serves over HTTP apart from monitoring: the web page, the API, the server for assistants, and
-//! commands from other machines.
+//! Everything that a node serves over HTTP apart from monitoring: the web page, the API, the server
+//! for assistants, and commands from other machines.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS};
+use axum::http::header::{
+    CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -28,9 +30,12 @@ const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// How often Tanist checks who may still read an answer without an end.
 const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the routes of a node. `answer` is for the command line, which must not get the answers that pages share.
+/// Returns the routes of a node. `answer` is for the command line, which must not get the answers
+/// that pages share.
 pub fn routes(site: Site, answer: Answer, access: Access) -> Router {
-    let pages = page::router(site.clone()).merge(rest::router(site.clone())).merge(mcp::router(site));
+    let pages = page::router(site.clone())
+        .merge(rest::router(site.clone()))
+        .merge(mcp::router(site));
     secure(pages.merge(command_line::router(answer)), access)
 }
 
@@ -63,30 +68,47 @@ async fn identify(
     next: Next,
 ) -> Response {
     let path = request.uri().path().to_owned();
-    let is_program = ["/api/", "/mcp"].iter().any(|start| path.starts_with(start));
+    let is_program = ["/api/", "/mcp"]
+        .iter()
+        .any(|start| path.starts_with(start));
     match access.visitor(&client, request.headers()) {
-        Ok(visitor) => match with_whole_body(request, body_bytes_max(&access, &visitor, &path)).await {
-            Ok(mut request) => {
-                request.extensions_mut().insert(visitor.clone());
-                let headers = request.headers().clone();
-                let is_unchanged = move || access.visitor(&client, &headers).as_ref() == Ok(&visitor);
-                next.run(request).await.map(|body| while_allowed(body, is_unchanged))
+        Ok(visitor) => {
+            match with_whole_body(request, body_bytes_max(&access, &visitor, &path)).await {
+                Ok(mut request) => {
+                    request.extensions_mut().insert(visitor.clone());
+                    let headers = request.headers().clone();
+                    let is_unchanged =
+                        move || access.visitor(&client, &headers).as_ref() == Ok(&visitor);
+                    next.run(request)
+                        .await
+                        .map(|body| while_allowed(body, is_unchanged))
+                }
+                Err(refused) => refused,
             }
-            Err(refused) => refused,
-        },
-        Err(Denied::PlainText) if !is_program => page::problem(StatusCode::FORBIDDEN, Denied::PlainText.text()),
+        }
+        Err(Denied::PlainText) if !is_program => {
+            page::problem(StatusCode::FORBIDDEN, Denied::PlainText.text())
+        }
         Err(Denied::Anonymous | Denied::WrongToken) if !is_program => {
-            let next = request.uri().path_and_query().map_or("/", |path| path.as_str());
+            let next = request
+                .uri()
+                .path_and_query()
+                .map_or("/", |path| path.as_str());
             Redirect::to(&page::sign_in_address(next)).into_response()
         }
         Err(denied) => {
-            let status = if denied == Denied::PlainText { StatusCode::FORBIDDEN } else { StatusCode::UNAUTHORIZED };
+            let status = if denied == Denied::PlainText {
+                StatusCode::FORBIDDEN
+            } else {
+                StatusCode::UNAUTHORIZED
+            };
             rest::problem(status, denied.text(), None)
         }
     }
 }
 
-/// Ends an answer without an end, such as new audit records, when the visitor's rights have changed.
+/// Ends an answer without an end, such as new audit records, when the visitor's rights have
+/// changed.
 fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
     if body.size_hint().exact().is_some() {
         return body;
@@ -99,10 +121,12 @@ fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> 
     Body::from_stream(body.into_data_stream().take_until(Box::pin(changed)))
 }
 
-/// Adds headers that protect readers: browsers run only the page's own script, and no other site can embed the page.
+/// Adds headers that protect readers: browsers run only the page's own script, and no other site
+/// can embed the page.
 async fn protect(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    let policy = "default-src 'self'; script-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+    let policy = "default-src 'self'; script-src 'self'; base-uri 'none'; form-action 'self'; \
+                  frame-ancestors 'none'";
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
     headers.insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

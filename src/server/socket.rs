@@ -1,6 +1,8 @@
-//! The Unix socket for commands on the node's own machine. The kernel reports which user has connected, so users need no token.
+//! The Unix socket for commands on the node's own machine. The kernel reports which user has
+//! connected, so users need no token.
 //!
-//! It shares no thread and no limit with the HTTP port, so it answers even if strangers flood the port.
+//! It shares no thread and no limit with the HTTP port, so it answers even if strangers flood the
+//! port.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
@@ -27,20 +29,23 @@ pub enum SocketError {
     #[error("the socket {} is already in use: stop the other program, or change api.socket", .0.display())]
     InUse(PathBuf),
     #[error(
-        "cannot create the socket {}: create its directory with this node's user as the owner, or change api.socket",
+        "cannot create the socket {}: create its directory with this node's user as the owner, \
+         or change api.socket",
         .0.display()
     )]
     Create(PathBuf, #[source] io::Error),
 }
 
-/// A socket that is bound but does not answer yet. A node binds it first, to fail early if another node uses it.
+/// A socket that is bound but does not answer yet. A node binds it first, to fail early if another
+/// node uses it.
 pub struct SocketServer {
     listener: UnixListener,
     path: PathBuf,
 }
 
 impl SocketServer {
-    /// Creates the socket, for its owner and group only. Replaces one that a killed node has left behind.
+    /// Creates the socket, for its owner and group only. Replaces one that a killed node has left
+    /// behind.
     pub async fn bind(path: &Path) -> Result<Self, SocketError> {
         if UnixStream::connect(path).await.is_ok() {
             return Err(SocketError::InUse(path.to_owned()));
@@ -55,17 +60,27 @@ impl SocketServer {
                 bound => bound,
             }?;
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
-            Ok(Self { listener, path: path.to_owned() })
+            Ok(Self {
+                listener,
+                path: path.to_owned(),
+            })
         };
         create().map_err(|error| SocketError::Create(path.to_owned(), error))
     }
 
     /// Answers requests until `stop` completes, then waits for the answers in progress.
-    pub async fn serve(self, answer: Answer, people: People, stop: impl Future<Output = ()> + Send + 'static) {
+    pub async fn serve(
+        self,
+        answer: Answer,
+        people: People,
+        stop: impl Future<Output = ()> + Send + 'static,
+    ) {
         let routes = command_line::router(answer).layer(map_request_with_state(people, identify));
         let service = routes.into_make_service_with_connect_info::<SocketUser>();
         // axum never returns an error here.
-        let _ = axum::serve(self.listener, service).with_graceful_shutdown(stop).await;
+        let _ = axum::serve(self.listener, service)
+            .with_graceful_shutdown(stop)
+            .await;
         // If this fails, the next start replaces the socket.
         let _ = std::fs::remove_file(&self.path);
     }
@@ -76,7 +91,13 @@ struct SocketUser(Option<Uid>);
 
 impl Connected<IncomingStream<'_, UnixListener>> for SocketUser {
     fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
-        Self(stream.io().peer_cred().ok().map(|peer| Uid::from_raw(peer.uid())))
+        Self(
+            stream
+                .io()
+                .peer_cred()
+                .ok()
+                .map(|peer| Uid::from_raw(peer.uid())),
+        )
     }
 }
 
@@ -85,15 +106,21 @@ async fn identify(
     ConnectInfo(SocketUser(user)): ConnectInfo<SocketUser>,
     mut request: Request,
 ) -> Result<Request, StatusCode> {
-    request.extensions_mut().insert(visitor(user.ok_or(StatusCode::UNAUTHORIZED)?, &people));
+    request
+        .extensions_mut()
+        .insert(visitor(user.ok_or(StatusCode::UNAUTHORIZED)?, &people));
     Ok(request)
 }
 
 fn visitor(uid: Uid, people: &People) -> Visitor {
-    let name = User::from_uid(uid).ok().flatten().map(|user| user.name).filter(|name| is_valid_name(name));
+    let name = User::from_uid(uid)
+        .ok()
+        .flatten()
+        .map(|user| user.name)
+        .filter(|name| is_valid_name(name));
     let person = Person(name.unwrap_or_else(|| format!("uid {uid}")));
-    // Root and the node's own user can edit the settings file and replace the program. A role that somebody else has
-    // given them would protect nothing, and could lock them out.
+    // Root and the node's own user can edit the settings file and replace the program. A role that
+    // somebody else has given them would protect nothing, and could lock them out.
     let role = if uid.is_root() || uid == Uid::effective() {
         people.role_in_file(&person).unwrap_or(UserRole::Admin)
     } else {
@@ -117,19 +144,29 @@ pub(crate) mod tests {
     ) {
         let answer: Answer = Arc::new(move |request| Box::pin(answer(request)));
         let server = SocketServer::bind(&folder.join("s")).await.unwrap();
-        tokio::spawn(server.serve(answer, People::from(BTreeMap::new()), std::future::pending()));
+        tokio::spawn(server.serve(
+            answer,
+            People::from(BTreeMap::new()),
+            std::future::pending(),
+        ));
     }
 
     #[test]
     fn root_is_admin_and_others_read_unless_the_settings_say_otherwise() {
         let role = |uid, roles: &[(&str, UserRole)]| {
-            let roles: BTreeMap<_, _> = roles.iter().map(|(name, role)| (Person((*name).to_owned()), *role)).collect();
+            let roles: BTreeMap<_, _> = roles
+                .iter()
+                .map(|(name, role)| (Person((*name).to_owned()), *role))
+                .collect();
             visitor(Uid::from_raw(uid), &People::from(roles)).role
         };
         assert_eq!(role(0, &[]), UserRole::Admin);
         assert_eq!(role(0, &[("root", UserRole::Reader)]), UserRole::Reader);
         assert_eq!(role(54_321, &[]), UserRole::Reader);
-        assert_eq!(role(54_321, &[("uid 54321", UserRole::Operator)]), UserRole::Operator);
+        assert_eq!(
+            role(54_321, &[("uid 54321", UserRole::Operator)]),
+            UserRole::Operator
+        );
     }
 
     #[tokio::test]
@@ -137,11 +174,17 @@ pub(crate) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("run/tanist/s");
         let first = SocketServer::bind(&path).await.unwrap();
-        assert!(matches!(SocketServer::bind(&path).await, Err(SocketError::InUse(_))));
+        assert!(matches!(
+            SocketServer::bind(&path).await,
+            Err(SocketError::InUse(_))
+        ));
         drop(first);
         assert!(path.exists());
         SocketServer::bind(&path).await.unwrap();
-        let refused = SocketServer::bind(&path.join("below-a-file")).await.err().unwrap();
+        let refused = SocketServer::bind(&path.join("below-a-file"))
+            .await
+            .err()
+            .unwrap();
         assert!(refused.to_string().contains("api.socket"), "{refused}");
     }
 }

@@ -18,20 +18,28 @@ use tanist_model::people::is_valid_name;
 /// Returns the acceptor for the next connection, with the newest certificate.
 pub type Acceptors = Box<dyn Fn() -> TlsAcceptor + Send + Sync>;
 
-/// Returns an acceptor for encrypted connections. Clients without a certificate may connect, but need a token.
+/// Returns an acceptor for encrypted connections. Clients without a certificate may connect, but
+/// need a token.
 pub fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, TlsError> {
     let unusable = |error: &dyn std::fmt::Display| TlsError::Unusable(error.to_string());
     let certificates = |file: &Path| -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        CertificateDer::pem_slice_iter(&read(file)?).collect::<Result<_, _>>().map_err(|error| unusable(&error))
+        CertificateDer::pem_slice_iter(&read(file)?)
+            .collect::<Result<_, _>>()
+            .map_err(|error| unusable(&error))
     };
     let mut roots = RootCertStore::empty();
     for authority in certificates(&files.ca)? {
         roots.add(authority).map_err(|error| unusable(&error))?;
     }
-    let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|error| unusable(&error))?;
+    let key =
+        PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|error| unusable(&error))?;
     let provider = Arc::new(ring::default_provider());
-    let people = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-    let people = people.allow_unauthenticated().build().map_err(|error| unusable(&error))?;
+    let people =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+    let people = people
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| unusable(&error))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
@@ -45,15 +53,22 @@ pub fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, TlsError> {
 /// Returns the common name of a verified certificate, or else its first alternative name.
 pub(super) fn certificate_name(der: &[u8]) -> Option<Person> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
-    let common_name = certificate.subject().iter_common_name().find_map(|name| name.as_str().ok().map(str::to_owned));
+    let common_name = certificate
+        .subject()
+        .iter_common_name()
+        .find_map(|name| name.as_str().ok().map(str::to_owned));
     let alternative_name = || {
         let names = certificate.subject_alternative_name().ok().flatten()?;
-        names.value.general_names.iter().find_map(|name| match name {
-            GeneralName::RFC822Name(name) | GeneralName::DNSName(name) | GeneralName::URI(name) => {
-                Some((*name).to_owned())
-            }
-            _ => None,
-        })
+        names
+            .value
+            .general_names
+            .iter()
+            .find_map(|name| match name {
+                GeneralName::RFC822Name(name)
+                | GeneralName::DNSName(name)
+                | GeneralName::URI(name) => Some((*name).to_owned()),
+                _ => None,
+            })
     };
     let name = common_name.or_else(alternative_name)?;
     is_valid_name(&name).then_some(Person(name))
@@ -70,13 +85,25 @@ mod tests {
             let mut params = rcgen::CertificateParams::new(names).unwrap();
             params.distinguished_name = rcgen::DistinguishedName::new();
             if let Some(common) = common {
-                params.distinguished_name.push(rcgen::DnType::CommonName, common);
+                params
+                    .distinguished_name
+                    .push(rcgen::DnType::CommonName, common);
             }
-            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
+            params
+                .self_signed(&rcgen::KeyPair::generate().unwrap())
+                .unwrap()
+                .der()
+                .to_vec()
         };
         let named = |der: Vec<u8>| certificate_name(&der).map(|person| person.0);
-        assert_eq!(named(der(Some("alice"), &["a.example"])).as_deref(), Some("alice"));
-        assert_eq!(named(der(None, &["b.example"])).as_deref(), Some("b.example"));
+        assert_eq!(
+            named(der(Some("alice"), &["a.example"])).as_deref(),
+            Some("alice")
+        );
+        assert_eq!(
+            named(der(None, &["b.example"])).as_deref(),
+            Some("b.example")
+        );
         assert_eq!(named(der(None, &[])), None);
         assert_eq!(named(der(Some("al\u{1b}ice"), &[])), None);
         assert_eq!(certificate_name(b"no certificate"), None);

@@ -1,5 +1,5 @@
-//! Tests the audit log with killed processes, damaged files and full disks, and checks its export with a second
-//! verifier in Python.
+//! Tests the audit log with killed processes, damaged files and full disks, and checks its export
+//! with a second verifier in Python.
 
 mod damage;
 mod export;

@@ -11,7 +11,9 @@ use tanist::adapters::http_client::install_ring;
 use crate::skip;
 
 fn file(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/monitoring").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+        .join("config/monitoring")
+        .join(name)
 }
 
 /// Runs a tool. Skips the test if this machine does not have it.
@@ -19,7 +21,11 @@ fn succeeds(test: &str, tool: &str, arguments: &[&str], name: &str) {
     match Command::new(tool).args(arguments).arg(file(name)).output() {
         Ok(result) => {
             let text = [result.stdout, result.stderr].concat();
-            assert!(result.status.success(), "{}", String::from_utf8_lossy(&text));
+            assert!(
+                result.status.success(),
+                "{}",
+                String::from_utf8_lossy(&text)
+            );
         }
         Err(error) => skip::skip(test, &format!("{tool}: {error}")),
     }
@@ -29,14 +35,25 @@ fn succeeds(test: &str, tool: &str, arguments: &[&str], name: &str) {
 fn alert_rules_pass_their_tests() {
     let test = "alert_rules_pass_their_tests";
     succeeds(test, "promtool", &["check", "rules"], "tanist-rules.yml");
-    succeeds(test, "promtool", &["test", "rules"], "tanist-rules-test.yml");
+    succeeds(
+        test,
+        "promtool",
+        &["test", "rules"],
+        "tanist-rules-test.yml",
+    );
 }
 
 /// Returns the names of all alerts that are muted.
 async fn muted(alertmanager: &Alertmanager) -> Vec<String> {
     let alerts = alertmanager.get("alerts").await;
-    let muted = alerts.as_array().unwrap().iter().filter(|alert| alert["status"]["state"] == "suppressed");
-    let mut names: Vec<String> = muted.map(|alert| alert["labels"]["alertname"].to_string()).collect();
+    let muted = alerts
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|alert| alert["status"]["state"] == "suppressed");
+    let mut names: Vec<String> = muted
+        .map(|alert| alert["labels"]["alertname"].to_string())
+        .collect();
     names.sort();
     names
 }
@@ -47,7 +64,10 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
     let alertmanager = match Alertmanager::start(&file("alertmanager.yml")).await {
         Ok(alertmanager) => alertmanager,
         Err(error) => {
-            return skip::skip("outage_that_tanist_has_reported_pages_only_once", &format!("Alertmanager: {error}"));
+            return skip::skip(
+                "outage_that_tanist_has_reported_pages_only_once",
+                &format!("Alertmanager: {error}"),
+            );
         }
     };
     let alert = |name: &str, cluster: &str, severity: &str| json!({ "labels": { "alertname": name, "cluster": cluster, "severity": severity } });
@@ -59,7 +79,12 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
         alert("KafkaNoActiveController", "us", "critical"),
     ]);
     let request = reqwest::Client::new().post(format!("{}/api/v2/alerts", alertmanager.url));
-    let answer = request.header("Content-Type", "application/json").body(alerts.to_string()).send().await.unwrap();
+    let answer = request
+        .header("Content-Type", "application/json")
+        .body(alerts.to_string())
+        .send()
+        .await
+        .unwrap();
     assert!(answer.status().is_success(), "{answer:?}");
     for _ in 0..300 {
         if !muted(&alertmanager).await.is_empty() {

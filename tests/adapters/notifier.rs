@@ -1,5 +1,5 @@
-//! Tests the delivery of alerts over HTTP: against a server that checks each request and misbehaves, and against a real
-//! Alertmanager.
+//! Tests the delivery of alerts over HTTP: against a server that checks each request and
+//! misbehaves, and against a real Alertmanager.
 
 mod alertmanager;
 mod failures;
@@ -10,7 +10,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tanist::adapters::http_client::install_ring;
-use tanist::adapters::notifier::{Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind};
+use tanist::adapters::notifier::{
+    Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind,
+};
 use tanist_model::ids::{IncidentId, NodeId};
 use tanist_model::maintenance::Maintenances;
 use tanist_model::notification::{AlertLevel, Notification};
@@ -71,8 +73,12 @@ impl Node {
             file,
             timing: FAST,
         };
-        let inputs =
-            NotifierInputs { notifications: active, maintenance: maintained, from_peers: inbound, to_peers: outbound };
+        let inputs = NotifierInputs {
+            notifications: active,
+            maintenance: maintained,
+            from_peers: inbound,
+            to_peers: outbound,
+        };
         Self {
             notifications,
             maintenance,
@@ -94,7 +100,11 @@ impl Node {
 }
 
 fn receiver(name: &str, level_min: AlertLevel, kind: ReceiverKind) -> Receiver {
-    Receiver { name: name.to_owned(), level_min, kind }
+    Receiver {
+        name: name.to_owned(),
+        level_min,
+        kind,
+    }
 }
 
 /// Writes a secret into a file of its own.

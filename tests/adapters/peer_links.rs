@@ -44,8 +44,16 @@ async fn connected_nodes_exchange_frames_in_both_directions() {
     let (mut a, mut b) = pair().await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
     b.until(|event| *event == LinkEvent::Up(A)).await;
-    let message = RaftPeerMessage { term: 7, from: 1, to: 2, ..RaftPeerMessage::default() };
-    assert_eq!(a.links.send(B, PeerFrame::Raft(Box::new(message.clone()))), SendOutcome::Queued);
+    let message = RaftPeerMessage {
+        term: 7,
+        from: 1,
+        to: 2,
+        ..RaftPeerMessage::default()
+    };
+    assert_eq!(
+        a.links.send(B, PeerFrame::Raft(Box::new(message.clone()))),
+        SendOutcome::Queued
+    );
     assert_eq!(b.links.send(A, text_frame("hello")), SendOutcome::Queued);
     assert_eq!(b.frame().await, (A, PeerFrame::Raft(Box::new(message))));
     assert_eq!(a.frame().await, (B, text_frame("hello")));
@@ -60,7 +68,11 @@ async fn largest_snapshot_is_transferred() {
     let large = PeerFrame::Message(Bytes::from(vec![3; 16 << 20]));
     assert_eq!(a.links.send(B, large.clone()), SendOutcome::Queued);
     assert_eq!(b.frame().await, (A, large));
-    assert_eq!(a.links.send(B, PeerFrame::Message(Bytes::from(vec![3; 18 << 20]))), SendOutcome::TooLarge);
+    assert_eq!(
+        a.links
+            .send(B, PeerFrame::Message(Bytes::from(vec![3; 18 << 20]))),
+        SendOutcome::TooLarge
+    );
     a.links.send(B, text_frame("and goes on"));
     assert_eq!(b.frame().await, (A, text_frame("and goes on")));
 }
@@ -90,15 +102,32 @@ async fn snapshot_that_takes_longer_than_idle_timeout_is_transferred() {
 async fn connection_without_traffic_is_closed() {
     let (mut a, network, _b) = pair_with_faulty_network().await;
     network.set(|mode| mode.gate = Gate::Frozen(Direction::Both));
-    let down = a.until(|event| matches!(event, LinkEvent::Down { node: B, .. })).await;
-    assert!(format!("{down:?}").contains("the node sent nothing for 3 s"), "{down:?}");
+    let down = a
+        .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
+        .await;
+    assert!(
+        format!("{down:?}").contains("the node sent nothing for 3 s"),
+        "{down:?}"
+    );
 }
 
 #[tokio::test]
 async fn frames_without_connection_are_dropped_and_counted() {
-    let a = Node::start(options(A, free_address(), &[(B, free_address())], certificate(A))).await;
-    assert_eq!(a.links.send(B, text_frame("dropped")), SendOutcome::NotConnected);
-    assert_eq!(a.links.send(NodeId(9), text_frame("dropped")), SendOutcome::NotConnected);
+    let a = Node::start(options(
+        A,
+        free_address(),
+        &[(B, free_address())],
+        certificate(A),
+    ))
+    .await;
+    assert_eq!(
+        a.links.send(B, text_frame("dropped")),
+        SendOutcome::NotConnected
+    );
+    assert_eq!(
+        a.links.send(NodeId(9), text_frame("dropped")),
+        SendOutcome::NotConnected
+    );
     assert_eq!(a.links.status()[&B].dropped_frames, 1);
 }
 
@@ -109,7 +138,8 @@ async fn restarted_node_is_connected_again() {
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
     b.stop().await;
-    a.until(|event| matches!(event, LinkEvent::Down { node: B, .. })).await;
+    a.until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
+        .await;
     let mut b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
     a.links.send(B, text_frame("again"));
@@ -121,14 +151,24 @@ async fn node_with_another_store_id_is_refused() {
     let (at_a, at_b) = (free_address(), free_address());
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
-    a.until(|event| *event == LinkEvent::FirstContact { node: B, store_id: [2; 16] }).await;
+    a.until(|event| {
+        *event
+            == LinkEvent::FirstContact {
+                node: B,
+                store_id: [2; 16],
+            }
+    })
+    .await;
     b.stop().await;
     let mut wiped = options(B, at_b, &[(A, at_a)], certificate(B));
     wiped.identity.store_id = [77; 16];
     let mut b = Node::start(wiped).await;
     let refusal = b.refused(A).await;
     assert_eq!(refusal.reason, Reason::StoreChanged);
-    assert!(refusal.to_string().contains("tanist node rejoin"), "{refusal}");
+    assert!(
+        refusal.to_string().contains("tanist node rejoin"),
+        "{refusal}"
+    );
 }
 
 #[tokio::test]
@@ -140,10 +180,17 @@ async fn foreign_node_is_refused_with_reason() {
     other_cluster.identity.cluster = ClusterId("another".into());
     let mut other_config = like_b();
     other_config.identity.config_fingerprint = [0; 32];
-    let unknown = options(NodeId(5), free_address(), &[(A, at_a)], certificate(NodeId(5)));
-    for (stranger, reason) in
-        [(other_cluster, Reason::KafkaCluster), (other_config, Reason::ConfigDiffers), (unknown, Reason::UnknownNode)]
-    {
+    let unknown = options(
+        NodeId(5),
+        free_address(),
+        &[(A, at_a)],
+        certificate(NodeId(5)),
+    );
+    for (stranger, reason) in [
+        (other_cluster, Reason::KafkaCluster),
+        (other_config, Reason::ConfigDiffers),
+        (unknown, Reason::UnknownNode),
+    ] {
         assert_eq!(Node::start(stranger).await.refused(A).await.reason, reason);
     }
 }
@@ -154,10 +201,18 @@ async fn certificate_of_another_node_is_refused() {
     let (at_a, at_b) = (free_address(), free_address());
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], authority.certificate(A))).await;
     // Node 2 uses the certificate of node 3.
-    let mut b = Node::start(options(B, at_b, &[(A, at_a)], authority.certificate(NodeId(3)))).await;
+    let mut b = Node::start(options(
+        B,
+        at_b,
+        &[(A, at_a)],
+        authority.certificate(NodeId(3)),
+    ))
+    .await;
     assert_eq!(b.refused(A).await.reason, Reason::Certificate);
     // Node 1 refuses this certificate too when it connects to node 2.
-    let down = a.until(|event| matches!(event, LinkEvent::Down { node: B, .. })).await;
+    let down = a
+        .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
+        .await;
     assert!(format!("{down:?}").contains("certificate"), "{down:?}");
 }
 
@@ -166,10 +221,27 @@ async fn certificate_of_another_authority_is_refused() {
     let authority = Authority::new();
     let other_authority = Authority::new();
     let at_a = free_address();
-    let mut a = Node::start(options(A, at_a, &[(B, free_address())], authority.certificate(A))).await;
-    let mut stranger = Node::start(options(B, free_address(), &[(A, at_a)], other_authority.certificate(B))).await;
-    stranger.until(|event| matches!(event, LinkEvent::Down { node: A, .. })).await;
-    assert_eq!(stranger.links.send(A, text_frame("let me in")), SendOutcome::NotConnected);
+    let mut a = Node::start(options(
+        A,
+        at_a,
+        &[(B, free_address())],
+        authority.certificate(A),
+    ))
+    .await;
+    let mut stranger = Node::start(options(
+        B,
+        free_address(),
+        &[(A, at_a)],
+        other_authority.certificate(B),
+    ))
+    .await;
+    stranger
+        .until(|event| matches!(event, LinkEvent::Down { node: A, .. }))
+        .await;
+    assert_eq!(
+        stranger.links.send(A, text_frame("let me in")),
+        SendOutcome::NotConnected
+    );
     a.assert_nothing_received().await;
 }
 
@@ -179,7 +251,13 @@ async fn port_in_use_is_reported() {
     let (events, _receiver) = mpsc::channel(1);
     let at = taken.local_addr().unwrap();
     let result = PeerLinks::start(options(A, at, &[], certificate(A)), events).await;
-    assert!(result.err().expect("the port is in use").to_string().contains("stop the process that uses it"));
+    assert!(
+        result
+            .err()
+            .expect("the port is in use")
+            .to_string()
+            .contains("stop the process that uses it")
+    );
 }
 
 #[tokio::test]
@@ -188,9 +266,27 @@ async fn invalid_tls_file_is_named_in_the_error() {
     let files = authority.certificate(A);
     let (key, missing) = (files.key.clone(), files.key.with_extension("missing"));
     for (files, expected) in [
-        (tanist::adapters::peers::TlsFiles { certificate: key, ..files.clone() }, "does not contain a certificate"),
-        (tanist::adapters::peers::TlsFiles { ca: missing, ..files.clone() }, "cannot read"),
-        (tanist::adapters::peers::TlsFiles { key: files.ca.clone(), ..files }, "does not contain a private key"),
+        (
+            tanist::adapters::peers::TlsFiles {
+                certificate: key,
+                ..files.clone()
+            },
+            "does not contain a certificate",
+        ),
+        (
+            tanist::adapters::peers::TlsFiles {
+                ca: missing,
+                ..files.clone()
+            },
+            "cannot read",
+        ),
+        (
+            tanist::adapters::peers::TlsFiles {
+                key: files.ca.clone(),
+                ..files
+            },
+            "does not contain a private key",
+        ),
     ] {
         let (events, _receiver) = mpsc::channel(1);
         let result = PeerLinks::start(options(A, free_address(), &[], files), events).await;
@@ -203,12 +299,18 @@ async fn invalid_tls_file_is_named_in_the_error() {
 async fn invalid_data_does_not_disturb_other_connections() {
     let (mut a, mut b) = pair().await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
-    for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 64], &[0, 0, 0, 2, 0x08, 0x01], &[]] {
+    for bytes in [
+        &b"GET / HTTP/1.1\r\n\r\n"[..],
+        &[0xff; 64],
+        &[0, 0, 0, 2, 0x08, 0x01],
+        &[],
+    ] {
         let mut stranger = TcpStream::connect(b.links.address()).await.unwrap();
         stranger.write_all(bytes).await.unwrap();
         stranger.shutdown().await.unwrap();
         let mut answer = Vec::new();
-        let closed = tokio::time::timeout(Duration::from_secs(5), stranger.read_to_end(&mut answer)).await;
+        let closed =
+            tokio::time::timeout(Duration::from_secs(5), stranger.read_to_end(&mut answer)).await;
         assert!(closed.is_ok(), "the node must close the connection");
     }
     a.links.send(B, text_frame("undisturbed"));
@@ -230,7 +332,11 @@ async fn idle_connections_do_not_keep_a_node_out() {
     b.until(|event| *event == LinkEvent::Up(A)).await;
     b.links.send(A, text_frame("here I am"));
     assert_eq!(a.frame().await, (B, text_frame("here I am")));
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(2),
+        "{:?}",
+        began.elapsed()
+    );
 }
 
 #[tokio::test]
@@ -241,7 +347,9 @@ async fn connection_to_silent_node_times_out() {
     let mut a = Node::start(options(A, at_a, &[(B, address)], certificate(A))).await;
     // The other end accepts the connection and never answers.
     let (_silent, _) = at_b.accept().await.unwrap();
-    let down = a.until(|event| matches!(event, LinkEvent::Down { node: B, .. })).await;
+    let down = a
+        .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
+        .await;
     assert!(format!("{down:?}").contains("timed out"), "{down:?}");
 }
 
@@ -251,6 +359,9 @@ async fn removed_node_is_disconnected() {
     a.until(|event| *event == LinkEvent::Up(B)).await;
     b.until(|event| *event == LinkEvent::Up(A)).await;
     a.links.set_peers(&[].into());
-    assert_eq!(a.links.send(B, text_frame("gone")), SendOutcome::NotConnected);
+    assert_eq!(
+        a.links.send(B, text_frame("gone")),
+        SendOutcome::NotConnected
+    );
     assert_eq!(b.refused(A).await.reason, Reason::UnknownNode);
 }

@@ -1,5 +1,6 @@
-//! Tests the Raft store with killed processes, damaged files, full disks and foreign directories. After each fault, the
-//! store must either contain everything that was acknowledged or report an error.
+//! Tests the Raft store with killed processes, damaged files, full disks and foreign directories.
+//! After each fault, the store must either contain everything that was acknowledged or report an
+//! error.
 
 mod damage;
 mod kills;
@@ -26,7 +27,10 @@ fn persisted_log_is_read_back() {
     replacing.hard_state.as_mut().unwrap().term = Term(9);
     store.persist(&replacing).unwrap();
     drop(store);
-    let recovered = RaftStore::open(dir.path(), &owner()).unwrap().recover(u64::MAX).unwrap();
+    let recovered = RaftStore::open(dir.path(), &owner())
+        .unwrap()
+        .recover(u64::MAX)
+        .unwrap();
     assert_eq!(recovered.check(), Ok(()));
     assert_eq!(recovered.entries.len(), 27);
     assert_eq!(recovered.last_index(), RaftIndex(28));
@@ -52,7 +56,12 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
         store.persist(&persist(index)).unwrap();
     }
     let members = Members::voters([NodeId(1), NodeId(2), NodeId(3)]);
-    let own = SnapshotData { index: RaftIndex(60), term: Term(1), members, state: vec![5; 300_000].into() };
+    let own = SnapshotData {
+        index: RaftIndex(60),
+        term: Term(1),
+        members,
+        state: vec![5; 300_000].into(),
+    };
     let mut snapshot = persist(100);
     snapshot.entries.clear();
     snapshot.snapshot = Some(SnapshotWrite::Own(own.clone()));
@@ -67,16 +76,34 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
     let mut store = RaftStore::open(dir.path(), &owner()).unwrap();
     let recovered = store.recover(u64::MAX).unwrap();
     assert_eq!(recovered.check(), Ok(()));
-    assert_eq!((recovered.compacted_to.index, recovered.snapshot.clone()), (RaftIndex(40), own.clone()));
+    assert_eq!(
+        (recovered.compacted_to.index, recovered.snapshot.clone()),
+        (RaftIndex(40), own.clone())
+    );
     // With a small limit, entries that the snapshot covers are not loaded.
     let limited = store.recover(0).unwrap();
     assert_eq!(limited.check(), Ok(()));
     assert_eq!(limited.compacted_to.index, RaftIndex(60));
-    let read: Vec<_> = store.entries(RaftIndex(39)..=RaftIndex(45), 1).unwrap().iter().map(|e| e.index.0).collect();
+    let read: Vec<_> = store
+        .entries(RaftIndex(39)..=RaftIndex(45), 1)
+        .unwrap()
+        .iter()
+        .map(|e| e.index.0)
+        .collect();
     assert_eq!(read, [41], "at least one entry must be returned");
-    assert_eq!(store.entries(RaftIndex(39)..=RaftIndex(45), usize::MAX).unwrap().len(), 5);
+    assert_eq!(
+        store
+            .entries(RaftIndex(39)..=RaftIndex(45), usize::MAX)
+            .unwrap()
+            .len(),
+        5
+    );
 
-    let received = SnapshotData { index: RaftIndex(500), term: Term(7), ..own };
+    let received = SnapshotData {
+        index: RaftIndex(500),
+        term: Term(7),
+        ..own
+    };
     let mut install = snapshot;
     install.hard_state.as_mut().unwrap().term = Term(7);
     install.snapshot = Some(SnapshotWrite::Received(received.clone()));
@@ -95,7 +122,10 @@ fn notes_do_not_change_the_log() {
     store.put_note("audit.head", b"18 def").unwrap();
     drop(store);
     let store = RaftStore::open(dir.path(), &owner()).unwrap();
-    assert_eq!(store.note("audit.head").unwrap().as_deref(), Some(&b"18 def"[..]));
+    assert_eq!(
+        store.note("audit.head").unwrap().as_deref(),
+        Some(&b"18 def"[..])
+    );
     assert_eq!(store.recover(u64::MAX).unwrap(), first().recovered);
 }
 
@@ -104,9 +134,15 @@ fn unprepared_directory_error_names_init_and_rejoin() {
     let dir = tempfile::tempdir().unwrap();
     for dir in [dir.path().to_owned(), dir.path().join("missing")] {
         let error = RaftStore::open(&dir, &owner()).unwrap_err();
-        assert!(matches!(error, StoreError::NotInitialised { .. }), "{error}");
+        assert!(
+            matches!(error, StoreError::NotInitialised { .. }),
+            "{error}"
+        );
         let message = error.to_string();
-        assert!(message.contains("tanist node init") && message.contains("tanist node rejoin"), "{message}");
+        assert!(
+            message.contains("tanist node init") && message.contains("tanist node rejoin"),
+            "{message}"
+        );
     }
 }
 
@@ -116,7 +152,11 @@ fn init_refuses_a_directory_that_is_not_empty() {
     fs::write(dir.path().join("notes.txt"), "mine").unwrap();
     let result = RaftStore::init(dir.path(), &owner(), [1; 16], &first().recovered);
     assert!(matches!(result, Err(StoreError::NotEmpty { .. })));
-    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "init must not change the directory");
+    assert_eq!(
+        fs::read_dir(dir.path()).unwrap().count(),
+        1,
+        "init must not change the directory"
+    );
     let dir = prepared();
     let result = RaftStore::init(dir.path(), &owner(), [2; 16], &first().recovered);
     assert!(matches!(result, Err(StoreError::NotEmpty { .. })));
@@ -129,18 +169,39 @@ fn init_succeeds_after_an_interrupted_init() {
     fs::write(dir.path().join("raft.redb.unfinished"), "half").unwrap();
     RaftStore::init(dir.path(), &owner(), [1; 16], &first().recovered).unwrap();
     fs::remove_file(dir.path().join("raft.writes")).unwrap();
-    assert!(RaftStore::open(dir.path(), &owner()).is_ok(), "an unused store must create its write counter again");
+    assert!(
+        RaftStore::open(dir.path(), &owner()).is_ok(),
+        "an unused store must create its write counter again"
+    );
 }
 
 #[test]
 fn directory_of_another_node_or_cluster_is_refused() {
     let dir = prepared();
-    let other = StoreOwner { node: NodeId(2), ..owner() };
+    let other = StoreOwner {
+        node: NodeId(2),
+        ..owner()
+    };
     let error = RaftStore::open(dir.path(), &other).unwrap_err();
-    assert!(matches!(&error, StoreError::OtherNode { found: NodeId(1), .. }), "{error}");
-    let other = StoreOwner { cluster: ClusterId("another".into()), ..owner() };
+    assert!(
+        matches!(
+            &error,
+            StoreError::OtherNode {
+                found: NodeId(1),
+                ..
+            }
+        ),
+        "{error}"
+    );
+    let other = StoreOwner {
+        cluster: ClusterId("another".into()),
+        ..owner()
+    };
     let error = RaftStore::open(dir.path(), &other).unwrap_err();
-    assert!(matches!(&error, StoreError::OtherCluster { .. }) && error.to_string().contains("another"), "{error}");
+    assert!(
+        matches!(&error, StoreError::OtherCluster { .. }) && error.to_string().contains("another"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -154,7 +215,16 @@ fn store_in_use_is_refused() {
 #[test]
 fn node_that_waits_to_join_is_recovered() {
     let dir = tempfile::tempdir().unwrap();
-    RaftStore::init(dir.path(), &owner(), [1; 16], &RecoveredState::awaiting_admission()).unwrap();
-    let recovered = RaftStore::open(dir.path(), &owner()).unwrap().recover(u64::MAX).unwrap();
+    RaftStore::init(
+        dir.path(),
+        &owner(),
+        [1; 16],
+        &RecoveredState::awaiting_admission(),
+    )
+    .unwrap();
+    let recovered = RaftStore::open(dir.path(), &owner())
+        .unwrap()
+        .recover(u64::MAX)
+        .unwrap();
     assert_eq!(recovered, RecoveredState::awaiting_admission());
 }

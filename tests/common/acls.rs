@@ -10,8 +10,14 @@ use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Returns an ACL that allows an operation on the resource with exactly this name. The numbers are Kafka's.
-pub(crate) fn allow(user: &'static str, resource_type: i8, name: &'static str, operation: i8) -> AclCreation {
+/// Returns an ACL that allows an operation on the resource with exactly this name. The numbers are
+/// Kafka's.
+pub(crate) fn allow(
+    user: &'static str,
+    resource_type: i8,
+    name: &'static str,
+    operation: i8,
+) -> AclCreation {
     AclCreation::default()
         .with_resource_type(resource_type)
         .with_resource_name(StrBytes::from_static_str(name))
@@ -25,15 +31,25 @@ pub(crate) fn allow(user: &'static str, resource_type: i8, name: &'static str, o
 /// Sends the request to a broker or to the active controller, whose listener must use plain text.
 pub(crate) async fn create_acls(node: SocketAddr, acls: Vec<AclCreation>) {
     const VERSION: i16 = 3;
-    let (mut stream, request) =
-        (TcpStream::connect(node).await.unwrap(), CreateAclsRequest::default().with_creations(acls));
+    let (mut stream, request) = (
+        TcpStream::connect(node).await.unwrap(),
+        CreateAclsRequest::default().with_creations(acls),
+    );
     let mut answer = exchange(&mut stream, ApiKey::CreateAcls, VERSION, &request).await;
     let answer = CreateAclsResponse::decode(&mut answer, VERSION).unwrap();
-    assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+    assert!(
+        answer.results.iter().all(|result| result.error_code == 0),
+        "{answer:?}"
+    );
 }
 
 /// Sends a request with the flexible encoding. Returns the body of the answer.
-pub(crate) async fn exchange(stream: &mut TcpStream, api: ApiKey, version: i16, body: &impl Encodable) -> Bytes {
+pub(crate) async fn exchange(
+    stream: &mut TcpStream,
+    api: ApiKey,
+    version: i16,
+    body: &impl Encodable,
+) -> Bytes {
     let header = RequestHeader::default()
         .with_request_api_key(api as i16)
         .with_request_api_version(version)
@@ -42,7 +58,10 @@ pub(crate) async fn exchange(stream: &mut TcpStream, api: ApiKey, version: i16, 
     header.encode(&mut request, 2).unwrap();
     body.encode(&mut request, version).unwrap();
     let length = i32::try_from(request.len()).unwrap().to_be_bytes();
-    stream.write_all(&[&length[..], &request].concat()).await.unwrap();
+    stream
+        .write_all(&[&length[..], &request].concat())
+        .await
+        .unwrap();
     let mut answer = vec![0; usize::try_from(stream.read_i32().await.unwrap()).unwrap()];
     stream.read_exact(&mut answer).await.unwrap();
     // Skip the response header: the correlation ID and an empty list of tags.

@@ -25,7 +25,11 @@ impl Alertmanager {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        let started = Self { process, url: format!("http://{address}"), _folder: folder };
+        let started = Self {
+            process,
+            url: format!("http://{address}"),
+            _folder: folder,
+        };
         for _ in 0..300 {
             if TcpStream::connect(address).is_ok() {
                 return Ok(started);
@@ -37,7 +41,9 @@ impl Alertmanager {
 
     /// Returns the JSON at a path below `/api/v2`.
     pub(crate) async fn get(&self, path: &str) -> serde_json::Value {
-        let answer = reqwest::get(format!("{}/api/v2/{path}", self.url)).await.unwrap();
+        let answer = reqwest::get(format!("{}/api/v2/{path}", self.url))
+            .await
+            .unwrap();
         serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap()
     }
 }

@@ -7,8 +7,12 @@ use std::io::Write;
 pub(crate) fn skip(test: &str, reason: &str) {
     let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
     std::fs::create_dir_all(folder).expect("can create the folder of the list");
-    let file = std::fs::OpenOptions::new().create(true).append(true).open(folder.join("skipped.txt"));
+    let file = std::fs::OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(folder.join("skipped.txt"));
     let line = format!("{test}: {reason}\n");
-    file.and_then(|mut list| list.write_all(line.as_bytes())).expect("can write the list of skipped tests");
+    file.and_then(|mut list| list.write_all(line.as_bytes()))
+        .expect("can write the list of skipped tests");
     eprintln!("SKIPPED {line}");
 }

@@ -1,4 +1,5 @@
-//! Tests the probe with a real cluster: what it reports while the cluster is healthy, and how fast it reports faults.
+//! Tests the probe with a real cluster: what it reports while the cluster is healthy, and how fast
+//! it reports faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -6,14 +7,17 @@ use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange, Rights, TopicPartition,
+    Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange,
+    Rights, TopicPartition,
 };
 use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::ports::Probe;
 use tanist_lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
 use tanist_model::change::TopicToCreate;
 use tanist_model::ids::{self, BrokerId, ClusterId};
-use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
+use tanist_model::observation::{
+    ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest,
+};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Topology};
 
@@ -33,12 +37,18 @@ struct Watch {
 
 impl Watch {
     /// Reads observations until `matches` returns a value.
-    async fn until<T>(&mut self, event: &str, mut matches: impl FnMut(&Observation) -> Option<T>) -> T {
+    async fn until<T>(
+        &mut self,
+        event: &str,
+        mut matches: impl FnMut(&Observation) -> Option<T>,
+    ) -> T {
         let deadline = clock::now() + PATIENCE;
         loop {
             let remaining = deadline.saturating_duration_since(clock::now());
             let next = tokio::time::timeout(remaining, self.probe.next()).await;
-            let observation = next.unwrap_or_else(|_| panic!("{event}: not within {PATIENCE:?}")).unwrap();
+            let observation = next
+                .unwrap_or_else(|_| panic!("{event}: not within {PATIENCE:?}"))
+                .unwrap();
             let result = matches(&observation);
             self.observations.push(observation);
             if let Some(result) = result {
@@ -51,27 +61,48 @@ impl Watch {
     async fn skip_to_now(&mut self) -> Timestamp {
         let now = clock::timestamp();
         self.observations.clear();
-        self.until("a new observation", |observation| (now <= observation.at).then_some(())).await;
+        self.until("a new observation", |observation| {
+            (now <= observation.at).then_some(())
+        })
+        .await;
         self.observations.clear();
         now
     }
 
     async fn admin(&self) -> Connection {
-        let address = self.cluster.direct_broker_address(BrokerId(1), Listener::Clients).unwrap();
-        Connection::open(&endpoint(address), &Options::new(Rights::ReadWrite)).await.unwrap()
+        let address = self
+            .cluster
+            .direct_broker_address(BrokerId(1), Listener::Clients)
+            .unwrap();
+        Connection::open(&endpoint(address), &Options::new(Rights::ReadWrite))
+            .await
+            .unwrap()
     }
 
     /// Returns the longest time between two answered pings of a broker.
     fn longest_gap(&self, broker: i32) -> Duration {
         let answered_at = |observation: &Observation| {
-            let Fact::Ping { broker: id, outcome: PingOutcome::Answered { .. }, .. } = &observation.fact else {
+            let Fact::Ping {
+                broker: id,
+                outcome: PingOutcome::Answered { .. },
+                ..
+            } = &observation.fact
+            else {
                 return None;
             };
             (id.0 == broker).then_some(observation.at)
         };
         let times: Vec<_> = self.observations.iter().filter_map(answered_at).collect();
-        assert!(2 <= times.len(), "broker {broker} was pinged {} times", times.len());
-        times.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap()
+        assert!(
+            2 <= times.len(),
+            "broker {broker} was pinged {} times",
+            times.len()
+        );
+        times
+            .windows(2)
+            .map(|pair| pair[1].since(pair[0]))
+            .max()
+            .unwrap()
     }
 }
 
@@ -80,19 +111,37 @@ fn endpoint(address: SocketAddr) -> Endpoint {
 }
 
 fn connection_event(observation: &Observation, broker: i32) -> Option<ConnectionEvent> {
-    let Fact::Connection { broker: id, event, .. } = &observation.fact else { return None };
+    let Fact::Connection {
+        broker: id, event, ..
+    } = &observation.fact
+    else {
+        return None;
+    };
     (id.0 == broker).then_some(*event)
 }
 
 fn topology(observation: &Observation) -> Option<&Topology> {
-    let Fact::Topology(reading) = &observation.fact else { return None };
+    let Fact::Topology(reading) = &observation.fact else {
+        return None;
+    };
     Some(&reading.topology)
 }
 
 fn leader(topology: &Topology, number: i32) -> Option<i32> {
-    let topic = topology.topics.iter().find(|(_, topic)| topic.name == TOPIC)?.0;
-    let partition = ids::PartitionId { topic: *topic, number };
-    topology.partitions.get(&partition)?.leader.map(|leader| leader.0)
+    let topic = topology
+        .topics
+        .iter()
+        .find(|(_, topic)| topic.name == TOPIC)?
+        .0;
+    let partition = ids::PartitionId {
+        topic: *topic,
+        number,
+    };
+    topology
+        .partitions
+        .get(&partition)?
+        .leader
+        .map(|leader| leader.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,12 +149,20 @@ async fn probe_reports_healthy_cluster_and_faults() {
     let _turn = alone::alone();
     let cluster = Cluster::start(ClusterOptions::tuned()).await.unwrap();
     let mut options = KafkaOptions::new(
-        cluster.bootstrap(Listener::Tanist(NodeId(1))).into_iter().map(endpoint).collect(),
+        cluster
+            .bootstrap(Listener::Tanist(NodeId(1)))
+            .into_iter()
+            .map(endpoint)
+            .collect(),
         Options::new(Rights::ReadOnly),
     );
     options.cluster = Some(ClusterId(cluster.cluster_id().to_owned()));
     options.intervals.new_connection = Duration::from_secs(1);
-    let mut watch = Watch { cluster, probe: KafkaProbe::start(options), observations: Vec::new() };
+    let mut watch = Watch {
+        cluster,
+        probe: KafkaProbe::start(options),
+        observations: Vec::new(),
+    };
     create_topic(&watch).await;
 
     healthy_cluster_is_reported_completely(&mut watch).await;
@@ -123,7 +180,12 @@ async fn create_topic(watch: &Watch) {
         replicas: vec![[3, 1, 2].map(BrokerId).to_vec(); 6],
         settings: [("min.insync.replicas".to_owned(), "2".to_owned())].into(),
     };
-    let created = watch.admin().await.create_topics(&[topic], WITHIN).await.unwrap();
+    let created = watch
+        .admin()
+        .await
+        .create_topics(&[topic], WITHIN)
+        .await
+        .unwrap();
     assert_eq!(created.body[0].error, None);
 }
 
@@ -139,28 +201,43 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
     watch
         .until("every kind of fact", |observation| {
             match &observation.fact {
-                Fact::Connection { broker, event: ConnectionEvent::Opened, .. } => {
-                    missing.remove(&format!("opened {}", broker.0))
-                }
-                Fact::Ping { broker, outcome: PingOutcome::Answered { .. }, .. } => {
-                    missing.remove(&format!("pinged {}", broker.0))
-                }
+                Fact::Connection {
+                    broker,
+                    event: ConnectionEvent::Opened,
+                    ..
+                } => missing.remove(&format!("opened {}", broker.0)),
+                Fact::Ping {
+                    broker,
+                    outcome: PingOutcome::Answered { .. },
+                    ..
+                } => missing.remove(&format!("pinged {}", broker.0)),
                 // Broker 3 leads all partitions.
                 Fact::Offsets(reading)
                     if reading.log_ends.len() == 6
-                        && reading.high_watermarks.len() == if reading.broker.0 == 3 { 6 } else { 0 } =>
+                        && reading.high_watermarks.len()
+                            == if reading.broker.0 == 3 { 6 } else { 0 } =>
                 {
                     missing.remove(&format!("offsets {}", reading.broker.0))
                 }
-                Fact::LogDirs(reading) if reading.dirs.iter().all(|dir| !dir.offline && dir.volume_bytes.is_some()) => {
+                Fact::LogDirs(reading)
+                    if reading
+                        .dirs
+                        .iter()
+                        .all(|dir| !dir.offline && dir.volume_bytes.is_some()) =>
+                {
                     missing.remove(&format!("dirs {}", reading.broker.0))
                 }
                 Fact::Release { broker, release } => {
-                    assert!(release.is_tested(), "the tests run on {release}: add it to KafkaRelease::TESTED");
+                    assert!(
+                        release.is_tested(),
+                        "the tests run on {release}: add it to KafkaRelease::TESTED"
+                    );
                     missing.remove(&format!("release {}", broker.0))
                 }
                 Fact::Quorum(reading) if reading.log_ends.len() == 3 => missing.remove("quorum"),
-                Fact::Reassignments { partitions, .. } if partitions.is_empty() => missing.remove("reassignments"),
+                Fact::Reassignments { partitions, .. } if partitions.is_empty() => {
+                    missing.remove("reassignments")
+                }
                 Fact::Topology(reading) if complete(&reading.topology) => {
                     reading.sources.len() == 2 && missing.remove("metadata")
                 }
@@ -183,19 +260,30 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
             missing.is_empty().then_some(())
         })
         .await;
-    println!("all observations {:?} after the start of the probe", started_at.elapsed());
-    assert!(
-        watch
-            .observations
-            .iter()
-            .all(|observation| !matches!(&observation.fact, Fact::Ping { outcome: PingOutcome::TimedOut { .. }, .. }))
+    println!(
+        "all observations {:?} after the start of the probe",
+        started_at.elapsed()
     );
+    assert!(watch.observations.iter().all(|observation| !matches!(
+        &observation.fact,
+        Fact::Ping {
+            outcome: PingOutcome::TimedOut { .. },
+            ..
+        }
+    )));
 }
 
 fn complete(topology: &Topology) -> bool {
-    let min_isr = topology.topics.values().find(|topic| topic.name == TOPIC).and_then(|topic| topic.min_isr);
+    let min_isr = topology
+        .topics
+        .values()
+        .find(|topic| topic.name == TOPIC)
+        .and_then(|topic| topic.min_isr);
     topology.brokers.len() == 3
-        && topology.brokers.values().all(|broker| broker.state == BrokerState::Active)
+        && topology
+            .brokers
+            .values()
+            .all(|broker| broker.state == BrokerState::Active)
         && (0..6).all(|number| leader(topology, number).is_some())
         && min_isr == Some(2)
 }
@@ -204,27 +292,52 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
     watch.skip_to_now().await;
     let admin = watch.admin().await;
     let partition = TopicPartition::new(TOPIC, 0);
-    let order = Order { partition: partition.clone(), replicas: Some(vec![1, 3, 2]) };
-    admin.reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN).await.unwrap();
+    let order = Order {
+        partition: partition.clone(),
+        replicas: Some(vec![1, 3, 2]),
+    };
+    admin
+        .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
+        .await
+        .unwrap();
     let requested_at = clock::timestamp();
-    watch.probe.request(ProbeRequest::Quorum { excluded: BTreeSet::from([BrokerId(3)]) });
+    watch.probe.request(ProbeRequest::Quorum {
+        excluded: BTreeSet::from([BrokerId(3)]),
+    });
     let (checked_at, reading) = watch
         .until("the catch-up check", |observation| {
-            let Fact::Quorum(reading) = &observation.fact else { return None };
+            let Fact::Quorum(reading) = &observation.fact else {
+                return None;
+            };
             (requested_at <= reading.sent_at).then(|| (observation.at, reading.clone()))
         })
         .await;
-    let lag: BTreeMap<_, _> =
-        reading.log_ends.iter().map(|(id, end)| (id.0, reading.controller_log_end.0.saturating_sub(end.0))).collect();
-    println!("catch-up check after {:?}; lag by broker: {lag:?}", checked_at.since(requested_at));
+    let lag: BTreeMap<_, _> = reading
+        .log_ends
+        .iter()
+        .map(|(id, end)| (id.0, reading.controller_log_end.0.saturating_sub(end.0)))
+        .collect();
+    println!(
+        "catch-up check after {:?}; lag by broker: {lag:?}",
+        checked_at.since(requested_at)
+    );
     assert!(checked_at.since(requested_at) < Duration::from_secs(1));
 
     let sent = clock::timestamp();
-    let elected = tokio::spawn(async move { admin.elect(ElectionKind::Preferred, &[partition], WITHIN).await });
+    let elected = tokio::spawn(async move {
+        admin
+            .elect(ElectionKind::Preferred, &[partition], WITHIN)
+            .await
+    });
     let seen_at = watch
-        .until("broker 1 leads", |observation| (leader(topology(observation)?, 0) == Some(1)).then_some(observation.at))
+        .until("broker 1 leads", |observation| {
+            (leader(topology(observation)?, 0) == Some(1)).then_some(observation.at)
+        })
         .await;
-    println!("the new leader was seen {:?} after the election was sent", seen_at.since(sent));
+    println!(
+        "the new leader was seen {:?} after the election was sent",
+        seen_at.since(sent)
+    );
     assert!(seen_at.since(sent) < Duration::from_secs(3));
     assert_eq!(elected.await.unwrap().unwrap().body[0].error, None);
 }
@@ -234,28 +347,51 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
     let limit = "max.connections.per.ip";
     watch.skip_to_now().await;
     // More connections are open already. Kafka accepts 0 only with exceptions.
-    let changed = admin.alter(&broker, &[(limit, Some("1"))], WITHIN).await.unwrap();
+    let changed = admin
+        .alter(&broker, &[(limit, Some("1"))], WITHIN)
+        .await
+        .unwrap();
     assert_eq!(changed.body[0].error, None);
     let new_connection = |observation: &Observation| {
-        let Fact::NewConnection { broker: BrokerId(1), error } = observation.fact else { return None };
+        let Fact::NewConnection {
+            broker: BrokerId(1),
+            error,
+        } = observation.fact
+        else {
+            return None;
+        };
         Some((observation.at, error))
     };
     let (refused_at, error) = watch.until("a refused connection", new_connection).await;
     assert_eq!(error, Some(ProbeError::ConnectionLimit));
     watch
         .until("an answer on the open connection", |observation| {
-            let Fact::Ping { broker: BrokerId(1), sent_at, outcome: PingOutcome::Answered { .. }, .. } =
-                &observation.fact
+            let Fact::Ping {
+                broker: BrokerId(1),
+                sent_at,
+                outcome: PingOutcome::Answered { .. },
+                ..
+            } = &observation.fact
             else {
                 return None;
             };
             (refused_at <= *sent_at).then_some(())
         })
         .await;
-    assert!(watch.observations.iter().all(|observation| connection_event(observation, 1).is_none()));
-    admin.alter(&broker, &[(limit, None)], WITHIN).await.unwrap();
+    assert!(
+        watch
+            .observations
+            .iter()
+            .all(|observation| connection_event(observation, 1).is_none())
+    );
+    admin
+        .alter(&broker, &[(limit, None)], WITHIN)
+        .await
+        .unwrap();
     watch
-        .until("a new connection", |observation| new_connection(observation).filter(|(_, error)| error.is_none()))
+        .until("a new connection", |observation| {
+            new_connection(observation).filter(|(_, error)| error.is_none())
+        })
         .await;
 }
 
@@ -275,10 +411,22 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
             (refused == 2).then_some(observation.at)
         })
         .await;
-    println!("kill: closed after {:?}, refused twice after {:?}", closed.since(killed), refused_twice.since(killed));
+    println!(
+        "kill: closed after {:?}, refused twice after {:?}",
+        closed.since(killed),
+        refused_twice.since(killed)
+    );
     // Measure from the close, because the kernel decides when that is visible.
-    assert!(refused_twice.since(closed) < Duration::from_millis(500), "{:?}", refused_twice.since(closed));
-    watch.until("broker 3 leads nothing", |observation| (leader(topology(observation)?, 1)? != 3).then_some(())).await;
+    assert!(
+        refused_twice.since(closed) < Duration::from_millis(500),
+        "{:?}",
+        refused_twice.since(closed)
+    );
+    watch
+        .until("broker 3 leads nothing", |observation| {
+            (leader(topology(observation)?, 1)? != 3).then_some(())
+        })
+        .await;
     for other in [1, 2] {
         let gap = watch.longest_gap(other);
         println!("longest gap between answered pings of broker {other}: {gap:?}");
@@ -311,29 +459,49 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
     let stopped = clock::timestamp();
     let timed_out = watch
         .until("a ping times out", |observation| {
-            matches!(&observation.fact, Fact::Ping { broker: BrokerId(2), outcome: PingOutcome::TimedOut { .. }, .. })
-                .then_some(observation.at)
+            matches!(
+                &observation.fact,
+                Fact::Ping {
+                    broker: BrokerId(2),
+                    outcome: PingOutcome::TimedOut { .. },
+                    ..
+                }
+            )
+            .then_some(observation.at)
         })
         .await;
-    println!("stop: the first ping timed out after {:?}", timed_out.since(stopped));
+    println!(
+        "stop: the first ping timed out after {:?}",
+        timed_out.since(stopped)
+    );
     assert!(timed_out.since(stopped) < Duration::from_secs(4));
     watch
         .until("broker 2 lags in the metadata log", |observation| {
-            let Fact::Quorum(reading) = &observation.fact else { return None };
-            (reading.log_ends.get(&BrokerId(2))?.0 + 2 <= reading.log_ends.get(&BrokerId(1))?.0).then_some(())
+            let Fact::Quorum(reading) = &observation.fact else {
+                return None;
+            };
+            (reading.log_ends.get(&BrokerId(2))?.0 + 2 <= reading.log_ends.get(&BrokerId(1))?.0)
+                .then_some(())
         })
         .await;
     watch.cluster.heal(&stop).unwrap();
     let resumed = clock::timestamp();
     watch
-        .until("broker 2 answers a ping that was sent after it resumed", |observation| {
-            let Fact::Ping { broker: BrokerId(2), sent_at, outcome: PingOutcome::Answered { .. }, .. } =
-                &observation.fact
-            else {
-                return None;
-            };
-            (resumed <= *sent_at).then_some(())
-        })
+        .until(
+            "broker 2 answers a ping that was sent after it resumed",
+            |observation| {
+                let Fact::Ping {
+                    broker: BrokerId(2),
+                    sent_at,
+                    outcome: PingOutcome::Answered { .. },
+                    ..
+                } = &observation.fact
+                else {
+                    return None;
+                };
+                (resumed <= *sent_at).then_some(())
+            },
+        )
         .await;
     for other in [1, 3] {
         let gap = watch.longest_gap(other);
@@ -346,27 +514,46 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
     watch.skip_to_now().await;
     let (active, epoch) = watch
         .until("the active controller is known", |observation| {
-            let Fact::Quorum(reading) = &observation.fact else { return None };
+            let Fact::Quorum(reading) = &observation.fact else {
+                return None;
+            };
             Some((reading.controller, reading.controller_epoch))
         })
         .await;
-    watch.cluster.inject(&Fault::at(tanist_lab::FaultKind::Kill, active)).unwrap();
+    watch
+        .cluster
+        .inject(&Fault::at(tanist_lab::FaultKind::Kill, active))
+        .unwrap();
     let killed = clock::timestamp();
     let next = watch
         .until("another controller is active", |observation| {
-            let Fact::Quorum(quorum) = &observation.fact else { return None };
+            let Fact::Quorum(quorum) = &observation.fact else {
+                return None;
+            };
             (epoch < quorum.controller_epoch).then_some(observation.at)
         })
         .await;
-    println!("the next controller answered {:?} after the kill", next.since(killed));
+    println!(
+        "the next controller answered {:?} after the kill",
+        next.since(killed)
+    );
     let admin = watch.admin().await;
-    let order = Order { partition: TopicPartition::new(TOPIC, 5), replicas: Some(vec![2, 1, 3]) };
-    admin.reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN).await.unwrap();
+    let order = Order {
+        partition: TopicPartition::new(TOPIC, 5),
+        replicas: Some(vec![2, 1, 3]),
+    };
+    admin
+        .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
+        .await
+        .unwrap();
     watch
         .until("a change by the new controller", |observation| {
             let topology = topology(observation)?;
-            let replicas =
-                topology.partitions.iter().find(|(id, _)| id.number == 5).map(|(_, p)| p.replicas.clone())?;
+            let replicas = topology
+                .partitions
+                .iter()
+                .find(|(id, _)| id.number == 5)
+                .map(|(_, p)| p.replicas.clone())?;
             (replicas == [BrokerId(2), BrokerId(1), BrokerId(3)]).then_some(())
         })
         .await;

@@ -1,5 +1,5 @@
-//! Logs in to a real cluster in every supported way. The brokers limit each session to 5 s, and certificates and
-//! passwords change while the nodes run.
+//! Logs in to a real cluster in every supported way. The brokers limit each session to 5 s, and
+//! certificates and passwords change while the nodes run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,11 +9,13 @@ use std::time::Duration;
 use serde_json::Value;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions, TlsOptions,
-    TopicFilter, WireError,
+    Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
+    TlsOptions, TopicFilter, WireError,
 };
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
-use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
+use tanist_lab::{
+    Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets,
+};
 #[cfg(feature = "soak")]
 use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_model::login::{LoginFailure, SaslMechanism};
@@ -47,7 +49,12 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
         token_url: Some(token_url.to_owned()),
         authorization: Authorization::Acls,
         // The brokers, which have no login of their own, keep their rights.
-        settings: ["connections.max.reauth.ms=5000", "super.users=User:ANONYMOUS"].map(str::to_owned).into(),
+        settings: [
+            "connections.max.reauth.ms=5000",
+            "super.users=User:ANONYMOUS",
+        ]
+        .map(str::to_owned)
+        .into(),
         ..ClusterOptions::default()
     };
     Cluster::start(options).await.unwrap()
@@ -74,7 +81,10 @@ async fn logins_survive_short_sessions_and_changed_secrets() {
     let trio = Trio::start(&cluster, folder.path(), options).await.unwrap();
     trio.await_leader(PATIENCE).await.unwrap();
     for id in NODE_IDS {
-        await_status(&trio, id, "reach every broker", |status| reaches_all_brokers(status, id)).await;
+        await_status(&trio, id, "reach every broker", |status| {
+            reaches_all_brokers(status, id)
+        })
+        .await;
     }
     doctor_shows_the_mode_in_force(&trio);
     short_sessions_are_not_noticed(&cluster, &trio).await;
@@ -87,7 +97,9 @@ async fn logins_survive_short_sessions_and_changed_secrets() {
 
 /// Starts a small identity provider on this port, or on any port. Returns its address.
 async fn start_identity_provider(port: u16) -> (String, JoinHandle<()>) {
-    let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    let listener = tokio::net::TcpListener::bind(("127.0.0.1", port))
+        .await
+        .unwrap();
     let url = format!("http://{}/token", listener.local_addr().unwrap());
     let router = axum::Router::new().route("/token", axum::routing::post(issue_token));
     let server = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
@@ -95,25 +107,51 @@ async fn start_identity_provider(port: u16) -> (String, JoinHandle<()>) {
 }
 
 /// Issues a token without a signature, which the brokers of the lab accept.
-async fn issue_token(headers: axum::http::HeaderMap, form: String) -> (axum::http::StatusCode, String) {
-    let basic = |secret| format!("Basic {}", base64(format!("{}:{secret}", secrets::USER).as_bytes(), b"+/"));
+async fn issue_token(
+    headers: axum::http::HeaderMap,
+    form: String,
+) -> (axum::http::StatusCode, String) {
+    let basic = |secret| {
+        format!(
+            "Basic {}",
+            base64(format!("{}:{secret}", secrets::USER).as_bytes(), b"+/")
+        )
+    };
     // The nodes share the file with the password, which the test changes.
-    let is_client = [secrets::PASSWORD, NEW_PASSWORD].iter().any(|secret| headers["authorization"] == basic(secret));
+    let is_client = [secrets::PASSWORD, NEW_PASSWORD]
+        .iter()
+        .any(|secret| headers["authorization"] == basic(secret));
     if !is_client || form != "grant_type=client_credentials" {
-        return (axum::http::StatusCode::UNAUTHORIZED, r#"{"error":"invalid_client"}"#.to_owned());
+        return (
+            axum::http::StatusCode::UNAUTHORIZED,
+            r#"{"error":"invalid_client"}"#.to_owned(),
+        );
     }
     let (now, lifetime) = (clock::wall_ms() / 1_000, TOKEN_LIFETIME.as_secs());
     let claims = format!(r#"{{"sub":"tanist","iat":{now},"exp":{}}}"#, now + lifetime);
-    let part = |json: &str| base64(json.as_bytes(), b"-_").trim_end_matches('=').to_owned();
+    let part = |json: &str| {
+        base64(json.as_bytes(), b"-_")
+            .trim_end_matches('=')
+            .to_owned()
+    };
     let token = format!("{}.{}.", part(r#"{"alg":"none"}"#), part(&claims));
-    (axum::http::StatusCode::OK, format!(r#"{{"access_token":"{token}","expires_in":{lifetime}}}"#))
+    (
+        axum::http::StatusCode::OK,
+        format!(r#"{{"access_token":"{token}","expires_in":{lifetime}}}"#),
+    )
 }
 
 fn base64(bytes: &[u8], last_two: &[u8; 2]) -> String {
-    let alphabet: Vec<u8> = (b'A'..=b'Z').chain(b'a'..=b'z').chain(b'0'..=b'9').chain(*last_two).collect();
+    let alphabet: Vec<u8> = (b'A'..=b'Z')
+        .chain(b'a'..=b'z')
+        .chain(b'0'..=b'9')
+        .chain(*last_two)
+        .collect();
     let mut text = String::new();
     for chunk in bytes.chunks(3) {
-        let group = (0..3).fold(0, |group, at| group << 8 | usize::from(chunk.get(at).copied().unwrap_or(0)));
+        let group = (0..3).fold(0, |group, at| {
+            group << 8 | usize::from(chunk.get(at).copied().unwrap_or(0))
+        });
         for digit in 0..4 {
             let letter = char::from(alphabet[group >> (18 - 6 * digit) & 63]);
             text.push(if digit <= chunk.len() { letter } else { '=' });
@@ -128,45 +166,91 @@ fn address(cluster: &Cluster, listener: Listener) -> Endpoint {
 }
 
 fn tls(cluster: &Cluster) -> TlsOptions {
-    TlsOptions { ca: Some(cluster.secrets().path("ca.crt")), certificate: None, host_name_check: HostNameCheck::On }
+    TlsOptions {
+        ca: Some(cluster.secrets().path("ca.crt")),
+        certificate: None,
+        host_name_check: HostNameCheck::On,
+    }
 }
 
 fn sasl(cluster: &Cluster, mechanism: SaslMechanism) -> SaslOptions {
     let password_file = cluster.secrets().path("tanist.password");
     let user = secrets::USER.to_owned();
-    SaslOptions { mechanism, user, password_file, token: None, extensions: BTreeMap::new() }
+    SaslOptions {
+        mechanism,
+        user,
+        password_file,
+        token: None,
+        extensions: BTreeMap::new(),
+    }
 }
 
-async fn connect(peer: &Endpoint, tls: Option<TlsOptions>, sasl: Option<SaslOptions>) -> Result<Connection, WireError> {
+async fn connect(
+    peer: &Endpoint,
+    tls: Option<TlsOptions>,
+    sasl: Option<SaslOptions>,
+) -> Result<Connection, WireError> {
     let options = SecurityOptions { tls, sasl };
     let security = Security::new(options);
     let connect_within = Duration::from_secs(5);
-    let options = Options { security, connect_within, ..Options::new(Rights::ReadOnly) };
+    let options = Options {
+        security,
+        connect_within,
+        ..Options::new(Rights::ReadOnly)
+    };
     let connection = Connection::open(peer, &options).await?;
     // A listener with SASL answers the first request without a login.
-    connection.topology(TopicFilter::Brokers, PATIENCE).await.map(|_answer| connection)
+    connection
+        .topology(TopicFilter::Brokers, PATIENCE)
+        .await
+        .map(|_answer| connection)
 }
 
 async fn every_mechanism_works(cluster: &Cluster) {
     let peer = address(cluster, Listener::Tanist(SCRAM));
-    for mechanism in [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain] {
-        let connection = connect(&peer, Some(tls(cluster)), Some(sasl(cluster, mechanism))).await.unwrap();
-        let topology = connection.topology(TopicFilter::Brokers, PATIENCE).await.unwrap();
-        assert_eq!(topology.body.cluster_id.as_deref(), Some(cluster.cluster_id()), "{mechanism:?}");
+    for mechanism in [
+        SaslMechanism::ScramSha512,
+        SaslMechanism::ScramSha256,
+        SaslMechanism::Plain,
+    ] {
+        let connection = connect(&peer, Some(tls(cluster)), Some(sasl(cluster, mechanism)))
+            .await
+            .unwrap();
+        let topology = connection
+            .topology(TopicFilter::Brokers, PATIENCE)
+            .await
+            .unwrap();
+        assert_eq!(
+            topology.body.cluster_id.as_deref(),
+            Some(cluster.cluster_id()),
+            "{mechanism:?}"
+        );
     }
 }
 
 async fn wrong_settings_are_explained(cluster: &Cluster) {
-    let [plain, with_sasl, with_certificate] =
-        [Listener::Clients, Listener::Tanist(SCRAM), Listener::Tanist(CERTIFICATE)]
-            .map(|listener| address(cluster, listener));
+    let [plain, with_sasl, with_certificate] = [
+        Listener::Clients,
+        Listener::Tanist(SCRAM),
+        Listener::Tanist(CERTIFICATE),
+    ]
+    .map(|listener| address(cluster, listener));
     let wrong_password = cluster.secrets().path("wrong.password");
     std::fs::write(&wrong_password, "guess").unwrap();
     let scram = || sasl(cluster, SaslMechanism::ScramSha512);
-    let wrong = |mechanism| SaslOptions { password_file: wrong_password.clone(), ..sasl(cluster, mechanism) };
-    let public = TlsOptions { ca: None, ..tls(cluster) };
+    let wrong = |mechanism| SaslOptions {
+        password_file: wrong_password.clone(),
+        ..sasl(cluster, mechanism)
+    };
+    let public = TlsOptions {
+        ca: None,
+        ..tls(cluster)
+    };
     let own = |name: &str| -> PathBuf { cluster.secrets().path(name) };
-    let certified = TlsOptions { certificate: Some((own("tanist.crt"), own("tanist.key"))), ..tls(cluster) };
+    let certified = TlsOptions {
+        certificate: Some((own("tanist.crt"), own("tanist.key"))),
+        ..tls(cluster)
+    };
     let cases = [
         (
             &with_sasl,
@@ -174,29 +258,68 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
             Some(wrong(SaslMechanism::ScramSha512)),
             Some(LoginFailure::CredentialsRefused),
         ),
-        (&with_sasl, Some(tls(cluster)), Some(wrong(SaslMechanism::Plain)), Some(LoginFailure::CredentialsRefused)),
-        (&with_sasl, Some(public), Some(scram()), Some(LoginFailure::UnknownAuthority)),
-        (&with_certificate, Some(tls(cluster)), None, Some(LoginFailure::ClientCertificateRefused)),
-        (&with_certificate, Some(certified), Some(scram()), Some(LoginFailure::NoSasl)),
+        (
+            &with_sasl,
+            Some(tls(cluster)),
+            Some(wrong(SaslMechanism::Plain)),
+            Some(LoginFailure::CredentialsRefused),
+        ),
+        (
+            &with_sasl,
+            Some(public),
+            Some(scram()),
+            Some(LoginFailure::UnknownAuthority),
+        ),
+        (
+            &with_certificate,
+            Some(tls(cluster)),
+            None,
+            Some(LoginFailure::ClientCertificateRefused),
+        ),
+        (
+            &with_certificate,
+            Some(certified),
+            Some(scram()),
+            Some(LoginFailure::NoSasl),
+        ),
         (&plain, None, Some(scram()), Some(LoginFailure::NoSasl)),
-        (&with_sasl, Some(tls(cluster)), None, Some(LoginFailure::SaslRequired)),
+        (
+            &with_sasl,
+            Some(tls(cluster)),
+            None,
+            Some(LoginFailure::SaslRequired),
+        ),
         (&with_sasl, None, None, Some(LoginFailure::TlsRequired)),
         (&plain, Some(tls(cluster)), None, None),
     ];
     for (peer, tls, sasl, expected) in cases {
-        let case = format!("tls {}, sasl {:?}", tls.is_some(), sasl.as_ref().map(|sasl| sasl.mechanism));
+        let case = format!(
+            "tls {}, sasl {:?}",
+            tls.is_some(),
+            sasl.as_ref().map(|sasl| sasl.mechanism)
+        );
         let result = connect(peer, tls, sasl).await;
         let error = result.map(drop).expect_err(&case);
         println!("{case}: {error}");
-        let failure = if let WireError::LoginFailed { error, .. } = &error { Some(error.failure) } else { None };
+        let failure = if let WireError::LoginFailed { error, .. } = &error {
+            Some(error.failure)
+        } else {
+            None
+        };
         assert_eq!(failure, expected, "{case}: {error}");
-        assert!(error.to_string().contains("kafka.brokers_security") || expected.is_some(), "{case}: {error}");
+        assert!(
+            error.to_string().contains("kafka.brokers_security") || expected.is_some(),
+            "{case}: {error}"
+        );
     }
 }
 
 /// Runs `tanist` to its end.
 fn run_tanist(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tanist")).args(arguments).output().unwrap()
+    Command::new(env!("CARGO_BIN_EXE_tanist"))
+        .args(arguments)
+        .output()
+        .unwrap()
 }
 
 /// Returns the file of a Java client.
@@ -232,77 +355,143 @@ async fn watch_names_the_property_of_a_revoked_password() {
         "--bootstrap-server",
         &address(cluster, Listener::Tanist(SCRAM)).to_string(),
     ]);
-    command.arg("--command-config").arg(file).env("TMPDIR", folder.path());
-    let mut watch = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    command
+        .arg("--command-config")
+        .arg(file)
+        .env("TMPDIR", folder.path());
+    let mut watch = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
     let mut output = BufReader::new(watch.stdout.take().unwrap()).lines();
-    assert!(output.next_line().await.unwrap().unwrap().starts_with("Tanist watches"));
+    assert!(
+        output
+            .next_line()
+            .await
+            .unwrap()
+            .unwrap()
+            .starts_with("Tanist watches")
+    );
 
-    cluster.set_password(SaslMechanism::ScramSha512, None).await.unwrap();
+    cluster
+        .set_password(SaslMechanism::ScramSha512, None)
+        .await
+        .unwrap();
     let mut log = BufReader::new(watch.stderr.take().unwrap()).lines();
     let alert = async {
         loop {
             let line = log.next_line().await.unwrap().unwrap();
             println!("{line}");
-            assert!(!line.contains("brokers_security") && !line.contains("kafka.password"), "{line}");
+            assert!(
+                !line.contains("brokers_security") && !line.contains("kafka.password"),
+                "{line}"
+            );
             if line.contains("alert login") {
                 return line;
             }
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, alert).await.unwrap().contains("sasl.jaas.config"));
+    assert!(
+        tokio::time::timeout(PATIENCE, alert)
+            .await
+            .unwrap()
+            .contains("sasl.jaas.config")
+    );
 }
 
-/// What `tanist config import` prints for the file of a Java client must be enough for `tanist doctor`.
+/// What `tanist config import` prints for the file of a Java client must be enough for
+/// `tanist doctor`.
 fn imported_client_properties_log_in(cluster: &Cluster) {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let peer = address(cluster, Listener::Tanist(SCRAM));
     std::fs::write(path("client.properties"), client_properties(cluster)).unwrap();
-    let imported = run_tanist(&["config", "import", &path("client.properties"), "--secrets", &path("secrets")]);
+    let imported = run_tanist(&[
+        "config",
+        "import",
+        &path("client.properties"),
+        "--secrets",
+        &path("secrets"),
+    ]);
     assert!(imported.status.success(), "{imported:?}");
     std::fs::write(path("kafka.toml"), &imported.stdout).unwrap();
     let checkup = run_tanist(&["doctor", "--config", &path("kafka.toml")]);
     let text = String::from_utf8_lossy(&checkup.stdout);
-    assert!(checkup.status.success() && text.contains(cluster.cluster_id()), "{checkup:?}");
-    let accepts_isr_removal =
-        |line: &str| line.starts_with("take a failed broker out of the ISR") && line.ends_with("yes");
+    assert!(
+        checkup.status.success() && text.contains(cluster.cluster_id()),
+        "{checkup:?}"
+    );
+    let accepts_isr_removal = |line: &str| {
+        line.starts_with("take a failed broker out of the ISR") && line.ends_with("yes")
+    };
     assert!(text.lines().any(accepts_isr_removal), "{text}");
 
     // The second broker is down. The cause is still the password.
     let settings = String::from_utf8(imported.stdout).unwrap();
     let address = peer.to_string();
-    std::fs::write(path("kafka.toml"), settings.replace(&address, &format!("{address},127.0.0.1:1"))).unwrap();
+    std::fs::write(
+        path("kafka.toml"),
+        settings.replace(&address, &format!("{address},127.0.0.1:1")),
+    )
+    .unwrap();
     std::fs::write(path("secrets/kafka.password"), "guess").unwrap();
     let refused = run_tanist(&["doctor", "--config", &path("kafka.toml")]);
     let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(3) && text.contains("kafka.brokers_security.sasl.user"), "{refused:?}");
+    assert!(
+        refused.status.code() == Some(3) && text.contains("kafka.brokers_security.sasl.user"),
+        "{refused:?}"
+    );
 }
 
 /// Waits until the status of a node meets a condition.
-async fn await_status(trio: &Trio, id: u8, awaited: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+async fn await_status(
+    trio: &Trio,
+    id: u8,
+    awaited: &str,
+    is_met: impl Fn(&Value) -> bool,
+) -> Value {
     let deadline = clock::now() + PATIENCE;
     loop {
-        let status = trio.status(id).await.map(|mut answer| answer["status"].take()).unwrap_or_default();
+        let status = trio
+            .status(id)
+            .await
+            .map(|mut answer| answer["status"].take())
+            .unwrap_or_default();
         if is_met(&status) {
             return status;
         }
-        assert!(clock::now() < deadline, "n{id} did not {awaited}: {status:#}\n{}", trio.log_tail(id));
+        assert!(
+            clock::now() < deadline,
+            "n{id} did not {awaited}: {status:#}\n{}",
+            trio.log_tail(id)
+        );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 fn reachability(status: &Value, id: u8) -> Vec<&Value> {
-    let brokers = status["brokers"].as_array().map(Vec::as_slice).unwrap_or_default();
-    brokers.iter().map(|broker| &broker["observations"][id.to_string()]["reachability"]).collect()
+    let brokers = status["brokers"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    brokers
+        .iter()
+        .map(|broker| &broker["observations"][id.to_string()]["reachability"])
+        .collect()
 }
 
 fn reaches_all_brokers(status: &Value, id: u8) -> bool {
     let all = reachability(status, id);
-    all.len() == 3 && all.iter().all(|state| *state == "reachable") && status["problems"] == serde_json::json!([])
+    all.len() == 3
+        && all.iter().all(|state| *state == "reachable")
+        && status["problems"] == serde_json::json!([])
 }
 
-/// Each node has more than 15 connections. If each session of 5 s ended with a closed connection, a node would open at
-/// least 90 new ones within 30 s. A busy machine also replaces some connections that answer late.
+/// Each node has more than 15 connections. If each session of 5 s ended with a closed connection, a
+/// node would open at least 90 new ones within 30 s. A busy machine also replaces some connections
+/// that answer late.
 const NEW_CONNECTIONS_MAX: u64 = 2 * CALM.as_secs();
 
 /// No node may report a finding or lose its connections, although each session ends after 5 s.
@@ -322,7 +511,11 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
     }
     let opened = [0, 1, 2].map(|node| connections()[node] - before[node]);
     println!("new connections within {CALM:?}: {opened:?}");
-    assert!(opened.iter().all(|count| *count < NEW_CONNECTIONS_MAX), "{opened:?}: {}", trio.log_tail(1));
+    assert!(
+        opened.iter().all(|count| *count < NEW_CONNECTIONS_MAX),
+        "{opened:?}: {}",
+        trio.log_tail(1)
+    );
 }
 
 fn login_failed(status: &Value, id: u8, failure: &str) -> bool {
@@ -332,55 +525,131 @@ fn login_failed(status: &Value, id: u8, failure: &str) -> bool {
 }
 
 async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
-    cluster.set_password(SaslMechanism::ScramSha512, None).await.unwrap();
+    cluster
+        .set_password(SaslMechanism::ScramSha512, None)
+        .await
+        .unwrap();
     let revoked = |status: &Value| login_failed(status, 1, "credentials_refused");
     let status = await_status(trio, 1, "notice the revoked password", revoked).await;
     println!("{:#}", status["problems"]);
-    assert_eq!(status["incidents"], serde_json::json!([]), "a refused login is not a failed broker: {status:#}");
-    assert!(status["problems"].to_string().contains("sasl.user"), "{status:#}");
+    assert_eq!(
+        status["incidents"],
+        serde_json::json!([]),
+        "a refused login is not a failed broker: {status:#}"
+    );
+    assert!(
+        status["problems"].to_string().contains("sasl.user"),
+        "{status:#}"
+    );
     let is_alerted = |status: &Value| status["alerts"].to_string().contains("sasl.user");
-    await_status(trio, 1, "raise an alert that says what to correct", is_alerted).await;
-    cluster.set_password(SaslMechanism::ScramSha512, Some(NEW_PASSWORD)).await.unwrap();
+    await_status(
+        trio,
+        1,
+        "raise an alert that says what to correct",
+        is_alerted,
+    )
+    .await;
+    cluster
+        .set_password(SaslMechanism::ScramSha512, Some(NEW_PASSWORD))
+        .await
+        .unwrap();
     cluster.secrets().write_password(NEW_PASSWORD).unwrap();
-    await_status(trio, 1, "use the new password", |status| reaches_all_brokers(status, 1)).await;
+    await_status(trio, 1, "use the new password", |status| {
+        reaches_all_brokers(status, 1)
+    })
+    .await;
 }
 
 async fn renewed_certificate_is_used(cluster: &Cluster, trio: &Trio) {
-    cluster.secrets().renew_client_certificate(Some(Duration::ZERO)).unwrap();
+    cluster
+        .secrets()
+        .renew_client_certificate(Some(Duration::ZERO))
+        .unwrap();
     trio.kill_node(2).unwrap();
     trio.start_node(2).unwrap();
     let expired = |status: &Value| status["problems"].to_string().contains("tanist.crt");
     let status = await_status(trio, 2, "notice the expired certificate", expired).await;
     println!("{:#}", status["problems"]);
-    assert_eq!(status["incidents"], serde_json::json!([]), "a refused login is not a failed broker: {status:#}");
+    assert_eq!(
+        status["incidents"],
+        serde_json::json!([]),
+        "a refused login is not a failed broker: {status:#}"
+    );
     cluster.secrets().renew_client_certificate(None).unwrap();
-    await_status(trio, 2, "use the renewed certificate", |status| reaches_all_brokers(status, 2)).await;
+    await_status(trio, 2, "use the renewed certificate", |status| {
+        reaches_all_brokers(status, 2)
+    })
+    .await;
 }
 
-async fn stopped_identity_provider_is_not_a_failure(trio: &Trio, url: &str, provider: JoinHandle<()>) {
+async fn stopped_identity_provider_is_not_a_failure(
+    trio: &Trio,
+    url: &str,
+    provider: JoinHandle<()>,
+) {
     provider.abort();
     let stopped_at = clock::now();
-    let status = await_status(trio, 3, "run out of tokens", |status| login_failed(status, 3, "no_token")).await;
-    println!("without an identity provider for {:?}: {:#}", stopped_at.elapsed(), status["problems"]);
-    assert_eq!(status["incidents"], serde_json::json!([]), "a missing token is not a failed broker: {status:#}");
-    assert!(status["problems"].to_string().contains("identity provider"), "{status:#}");
-    let port = url.rsplit(':').next().and_then(|rest| rest.split('/').next()?.parse().ok()).unwrap();
+    let status = await_status(trio, 3, "run out of tokens", |status| {
+        login_failed(status, 3, "no_token")
+    })
+    .await;
+    println!(
+        "without an identity provider for {:?}: {:#}",
+        stopped_at.elapsed(),
+        status["problems"]
+    );
+    assert_eq!(
+        status["incidents"],
+        serde_json::json!([]),
+        "a missing token is not a failed broker: {status:#}"
+    );
+    assert!(
+        status["problems"].to_string().contains("identity provider"),
+        "{status:#}"
+    );
+    let port = url
+        .rsplit(':')
+        .next()
+        .and_then(|rest| rest.split('/').next()?.parse().ok())
+        .unwrap();
     let _provider = start_identity_provider(port).await;
-    await_status(trio, 3, "get a new token", |status| reaches_all_brokers(status, 3)).await;
+    await_status(trio, 3, "get a new token", |status| {
+        reaches_all_brokers(status, 3)
+    })
+    .await;
 }
 
 /// People can change the mode of a running node, so the settings may name an old one.
 fn doctor_shows_the_mode_in_force(trio: &Trio) {
     let mut doctor = Command::new(trio.program());
-    doctor.arg("doctor").arg("--config").arg(trio.config(1).unwrap()).env("TANIST__ACT__MODE", "observe");
+    doctor
+        .arg("doctor")
+        .arg("--config")
+        .arg(trio.config(1).unwrap())
+        .env("TANIST__ACT__MODE", "observe");
     let output = doctor.output().unwrap();
-    let words: Vec<_> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().collect();
-    assert!(words.join(" ").contains("act.mode is \"auto\" on the running node"), "{output:?}");
+    let words: Vec<_> = std::str::from_utf8(&output.stdout)
+        .unwrap()
+        .split_whitespace()
+        .collect();
+    assert!(
+        words
+            .join(" ")
+            .contains("act.mode is \"auto\" on the running node"),
+        "{output:?}"
+    );
 }
 
 /// Creates an ACL for another user than Tanist's.
-async fn create_foreign_acl(cluster: &Cluster, kind: i8, name: &'static str, pattern: i8, operation: i8) {
-    let acl = acls::allow("User:somebody-else", kind, name, operation).with_resource_pattern_type(pattern);
+async fn create_foreign_acl(
+    cluster: &Cluster,
+    kind: i8,
+    name: &'static str,
+    pattern: i8,
+    operation: i8,
+) {
+    let acl = acls::allow("User:somebody-else", kind, name, operation)
+        .with_resource_pattern_type(pattern);
     acls::create_acls(cluster.bootstrap(Listener::Clients)[0], vec![acl]).await;
 }
 
@@ -393,8 +662,14 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("kafka.toml").display().to_string();
     let settings = format!(
-        "act.mode = \"auto\"\nkafka.bootstrap.servers = \"{}\"\n[kafka.brokers_security]\nprotocol = \"SASL_SSL\"\n\
-         tls.ca = {:?}\nsasl.mechanism = \"SCRAM-SHA-512\"\nsasl.user = \"{}\"\nsasl.password_file = {:?}\n",
+        "act.mode = \"auto\"\n\
+         kafka.bootstrap.servers = \"{}\"\n\
+         [kafka.brokers_security]\n\
+         protocol = \"SASL_SSL\"\n\
+         tls.ca = {:?}\n\
+         sasl.mechanism = \"SCRAM-SHA-512\"\n\
+         sasl.user = \"{}\"\n\
+         sasl.password_file = {:?}\n",
         address(cluster, Listener::Tanist(SCRAM)),
         cluster.secrets().path("ca.crt"),
         secrets::USER,
@@ -407,10 +682,15 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
         loop {
             let output = run_tanist(&["doctor", "--acls", "--config", &config]);
             let text = String::from_utf8(output.stdout.clone()).unwrap();
-            let commands =
-                text.lines().filter_map(|line| line.trim().strip_prefix("--add --allow-principal User:tanist "));
-            let resources: BTreeSet<&str> = commands.filter_map(|line| line.split(" --operation").next()).collect();
-            if output.status.success() && resources == BTreeSet::from_iter(expected.iter().copied()) {
+            let commands = text.lines().filter_map(|line| {
+                line.trim()
+                    .strip_prefix("--add --allow-principal User:tanist ")
+            });
+            let resources: BTreeSet<&str> = commands
+                .filter_map(|line| line.split(" --operation").next())
+                .collect();
+            if output.status.success() && resources == BTreeSet::from_iter(expected.iter().copied())
+            {
                 return text;
             }
             assert!(clock::now() < deadline, "expected {expected:?}: {output:?}");
@@ -419,7 +699,10 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     };
     println!("{}", await_resources(&[]).await);
     create_foreign_acl(cluster, topic, "audit-", prefixed, describe).await;
-    println!("{}", await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await);
+    println!(
+        "{}",
+        await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await
+    );
     // Now Tanist has no rights on the cluster.
     create_foreign_acl(cluster, cluster_kind, "kafka-cluster", literal, alter).await;
     println!("{}", await_resources(&["--cluster"]).await);
@@ -429,7 +712,8 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     await_resources(&["--cluster", "--topic '*'", "--group '*'"]).await;
 }
 
-/// A user with the rights that `tanist doctor --acls` prints, and without access to the controllers, must be enough.
+/// A user with the rights that `tanist doctor --acls` prints, and without access to the
+/// controllers, must be enough.
 #[cfg(feature = "soak")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn printed_acls_are_enough_for_a_failover() {
@@ -440,14 +724,28 @@ async fn printed_acls_are_enough_for_a_failover() {
             kafka: kafka.to_owned(),
             logins: NODE_IDS.map(|id| (NodeId(id.into()), login)).into(),
             authorization: Authorization::Acls,
-            settings: ["allow.everyone.if.no.acl.found=false", "super.users=User:ANONYMOUS"].map(str::to_owned).into(),
+            settings: [
+                "allow.everyone.if.no.acl.found=false",
+                "super.users=User:ANONYMOUS",
+            ]
+            .map(str::to_owned)
+            .into(),
             ..ClusterOptions::default()
         });
         let cluster = cluster.await.unwrap();
-        let topic =
-            cluster.create_topic(&TopicPlan::led_by("orders", BrokerId(1), 6, &cluster.brokers())).await.unwrap();
+        let topic = cluster
+            .create_topic(&TopicPlan::led_by(
+                "orders",
+                BrokerId(1),
+                6,
+                &cluster.brokers(),
+            ))
+            .await
+            .unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let options = TrioOptions { ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist")) };
+        let options = TrioOptions {
+            ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
+        };
         let trio = Trio::prepare(&cluster, folder.path(), options).unwrap();
         let config = trio.config(1).unwrap().display().to_string();
         let printed = run_tanist(&["doctor", "--acls", "--config", &config]);
@@ -457,9 +755,13 @@ async fn printed_acls_are_enough_for_a_failover() {
         trio.init().await.unwrap();
         NODE_IDS.iter().for_each(|id| trio.start_node(*id).unwrap());
         for id in NODE_IDS {
-            await_status(&trio, id, "reach every broker", |status| reaches_all_brokers(status, id)).await;
+            await_status(&trio, id, "reach every broker", |status| {
+                reaches_all_brokers(status, id)
+            })
+            .await;
         }
-        let knows_topic = |status: &Value| status["brokers"][0]["partitions_led"].as_u64() == Some(6);
+        let knows_topic =
+            |status: &Value| status["brokers"][0]["partitions_led"].as_u64() == Some(6);
         await_status(&trio, 1, "know the topic", knows_topic).await;
 
         let killed_at = cluster.inject(&Fault::kill(BrokerId(1))).unwrap();
@@ -477,8 +779,15 @@ async fn printed_acls_are_enough_for_a_failover() {
             }
         };
         println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
-        let records = trio.run_command(1, &["audit", "list"]).await.unwrap().stdout;
-        assert!(took < Duration::from_secs(5), "Kafka itself needs 9 s\n{records}");
+        let records = trio
+            .run_command(1, &["audit", "list"])
+            .await
+            .unwrap()
+            .stdout;
+        assert!(
+            took < Duration::from_secs(5),
+            "Kafka itself needs 9 s\n{records}"
+        );
     }
 }
 
@@ -493,11 +802,20 @@ fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request
         "AlterConfigs" => 11,
         other => panic!("unknown operation {other}"),
     };
-    let commands = text.lines().filter(|line| line.contains("--add --allow-principal User:tanist "));
+    let commands = text
+        .lines()
+        .filter(|line| line.contains("--add --allow-principal User:tanist "));
     let acls = commands.flat_map(|line| {
         let named_kind = if line.contains("--group") { 3 } else { 2 };
-        let (kind, name) = if line.contains("--cluster") { (4, "kafka-cluster") } else { (named_kind, "*") };
-        let operations = line.split("--operation ").skip(1).filter_map(|rest| rest.split_whitespace().next());
+        let (kind, name) = if line.contains("--cluster") {
+            (4, "kafka-cluster")
+        } else {
+            (named_kind, "*")
+        };
+        let operations = line
+            .split("--operation ")
+            .skip(1)
+            .filter_map(|rest| rest.split_whitespace().next());
         operations.map(move |operation| acls::allow("User:tanist", kind, name, number(operation)))
     });
     acls.collect()

@@ -1,8 +1,9 @@
-//! Simulates the Raft trio in one thread, with a virtual clock, a bad network and disks that lose writes. At most one
-//! node may lead in a term, all nodes must apply the same records in the same order, and no committed record may be
-//! lost.
+//! Simulates the Raft trio in one thread, with a virtual clock, a bad network and disks that lose
+//! writes. At most one node may lead in a term, all nodes must apply the same records in the same
+//! order, and no committed record may be lost.
 //!
-//! A failure prints its seed. `CONSENSUS_SEED=n cargo test --test logic invariants_hold_for_the_seed_from_the_environment` repeats it.
+//! A failure prints its seed. `CONSENSUS_SEED=n cargo test --test logic
+//! invariants_hold_for_the_seed_from_the_environment` repeats it.
 
 mod answers;
 mod checks;
@@ -26,7 +27,9 @@ fn seeds() -> u64 {
 }
 
 fn setting(name: &str) -> Option<u64> {
-    std::env::vars().find(|(key, _)| key == name).and_then(|(_, value)| value.parse().ok())
+    std::env::vars()
+        .find(|(key, _)| key == name)
+        .and_then(|(_, value)| value.parse().ok())
 }
 
 fn run(seed: u64, chaos: Chaos, honesty: Honesty) -> Result<World, Violation> {
@@ -57,13 +60,28 @@ fn invariants_hold_under_network_and_disk_faults() {
         let world = must_hold(seed, Chaos::Full);
         committed += world.checks.committed_records();
         snapshots += world.snapshots_installed_by_leader;
-        torn = Torn { taken: torn.taken + world.torn().taken, refused: torn.refused + world.torn().refused };
+        torn = Torn {
+            taken: torn.taken + world.torn().taken,
+            refused: torn.refused + world.torn().refused,
+        };
     }
     println!("torn writes: {torn:?}");
     // Make sure that the simulations have tested something.
-    assert!(committed > seeds() * 50, "only {committed} records committed in {} seeds", seeds());
-    assert!(torn.taken > seeds() && torn.refused > 0, "too few torn writes in {} seeds: {torn:?}", seeds());
-    assert!(snapshots > seeds() / 4, "only {snapshots} snapshots sent in {} seeds", seeds());
+    assert!(
+        committed > seeds() * 50,
+        "only {committed} records committed in {} seeds",
+        seeds()
+    );
+    assert!(
+        torn.taken > seeds() && torn.refused > 0,
+        "too few torn writes in {} seeds: {torn:?}",
+        seeds()
+    );
+    assert!(
+        snapshots > seeds() / 4,
+        "only {snapshots} snapshots sent in {} seeds",
+        seeds()
+    );
 }
 
 #[test]
@@ -72,21 +90,30 @@ fn wiped_node_is_replaced_under_a_new_id() {
     for seed in 0..seeds() / 4 {
         replaced += u64::from(must_hold(seed, Chaos::FullWithWipe).rejoin.is_done());
     }
-    assert!(replaced > seeds() / 5, "only {replaced} of {} wiped nodes were replaced", seeds() / 4);
+    assert!(
+        replaced > seeds() / 5,
+        "only {replaced} of {} wiped nodes were replaced",
+        seeds() / 4
+    );
 }
 
 #[test]
 fn crashed_leader_is_replaced_within_three_seconds() {
     for seed in 0..200 {
         let mut world = World::new(seed, Chaos::None, Honesty::Honest);
-        world.run_for(Duration::from_secs(5)).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
-        let leader =
-            world.leading().unwrap_or_else(|| panic!("seed {seed}: no leader after five seconds without faults"));
+        world
+            .run_for(Duration::from_secs(5))
+            .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+        let leader = world
+            .leading()
+            .unwrap_or_else(|| panic!("seed {seed}: no leader after five seconds without faults"));
         world.crash(leader);
         let mut waited = Duration::ZERO;
         while world.leading().is_none() {
             let step = Duration::from_millis(10);
-            world.run_for(step).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+            world
+                .run_for(step)
+                .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
             waited += step;
             assert!(
                 waited < Duration::from_secs(3),
@@ -100,10 +127,16 @@ fn crashed_leader_is_replaced_within_three_seconds() {
 fn isolated_leader_steps_down() {
     for seed in 0..50 {
         let mut world = World::new(seed, Chaos::None, Honesty::Honest);
-        world.run_for(Duration::from_secs(5)).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
-        let leader = world.leading().unwrap_or_else(|| panic!("seed {seed}: no leader"));
+        world
+            .run_for(Duration::from_secs(5))
+            .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+        let leader = world
+            .leading()
+            .unwrap_or_else(|| panic!("seed {seed}: no leader"));
         world.cut_off(leader);
-        world.run_for(Duration::from_millis(1_100)).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+        world
+            .run_for(Duration::from_millis(1_100))
+            .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
         assert_ne!(
             world.leading_by_own_account(leader),
             Some(true),
@@ -116,33 +149,61 @@ fn isolated_leader_steps_down() {
 fn leader_with_stalled_disk_is_replaced() {
     for seed in 0..50 {
         let mut world = World::new(seed, Chaos::None, Honesty::Honest);
-        world.run_for(Duration::from_secs(5)).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
-        let leader = world.leading().unwrap_or_else(|| panic!("seed {seed}: no leader"));
+        world
+            .run_for(Duration::from_secs(5))
+            .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+        let leader = world
+            .leading()
+            .unwrap_or_else(|| panic!("seed {seed}: no leader"));
         world.stall_disk(leader, Duration::from_secs(5));
-        world.run_for(Duration::from_secs(3)).unwrap_or_else(|v| panic!("seed {seed}: {v}"));
-        let newest = world.leading_with_quorum().unwrap_or_else(|| panic!("seed {seed}: no leader"));
-        assert_ne!(newest, leader, "seed {seed}: {leader} still leads although its disk has stalled");
+        world
+            .run_for(Duration::from_secs(3))
+            .unwrap_or_else(|v| panic!("seed {seed}: {v}"));
+        let newest = world
+            .leading_with_quorum()
+            .unwrap_or_else(|| panic!("seed {seed}: no leader"));
+        assert_ne!(
+            newest, leader,
+            "seed {seed}: {leader} still leads although its disk has stalled"
+        );
     }
 }
 
 #[test]
 fn equal_seeds_give_equal_traces() {
-    let trace = |seed, chaos| play(World::new(seed, chaos, Honesty::Honest).with_trace()).unwrap().trace();
+    let trace = |seed, chaos| {
+        play(World::new(seed, chaos, Honesty::Honest).with_trace())
+            .unwrap()
+            .trace()
+    };
     for seed in 0..20 {
         let same_trace = || trace(seed, Chaos::FullWithWipe);
-        assert_eq!(same_trace(), same_trace(), "seed {seed} ran differently the second time");
+        assert_eq!(
+            same_trace(),
+            same_trace(),
+            "seed {seed} ran differently the second time"
+        );
     }
-    let traces: std::collections::BTreeSet<_> = (0..20).map(|seed| trace(seed, Chaos::Full)).collect();
-    assert_eq!(traces.len(), 20, "different seeds must give different traces");
+    let traces: std::collections::BTreeSet<_> =
+        (0..20).map(|seed| trace(seed, Chaos::Full)).collect();
+    assert_eq!(
+        traces.len(),
+        20,
+        "different seeds must give different traces"
+    );
 }
 
 #[test]
 fn disk_that_does_not_sync_is_detected() {
     let detected = (0..100).filter(|seed| {
         let honesty = Honesty::AcknowledgesBeforeSyncing;
-        std::panic::catch_unwind(|| run(*seed, Chaos::Full, honesty)).is_ok_and(|outcome| outcome.is_err())
+        std::panic::catch_unwind(|| run(*seed, Chaos::Full, honesty))
+            .is_ok_and(|outcome| outcome.is_err())
     });
-    assert!(detected.count() > 10, "the checks must notice that a crash undoes acknowledged writes");
+    assert!(
+        detected.count() > 10,
+        "the checks must notice that a crash undoes acknowledged writes"
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Compares the Kafka model with recordings of real Kafka, cell by cell. `make soak` also runs some cells on a real
-//! cluster.
+//! Compares the Kafka model with recordings of real Kafka, cell by cell. `make soak` also runs some
+//! cells on a real cluster.
 //!
 //! `make differential` writes the recordings.
 
@@ -12,15 +12,18 @@ use std::path::Path;
 
 use tanist_sim::differential::compare::{self, Difference};
 use tanist_sim::differential::recording::StageRecord;
-use tanist_sim::differential::{Action, CellBatch, InitialState, Recording, allowed_difference, table};
+use tanist_sim::differential::{
+    Action, CellBatch, InitialState, Recording, allowed_difference, table,
+};
 
 const RELEASES: [&str; 4] = ["4.4.0", "4.3.1", "4.1.0", "3.9.1"];
 /// Random times differ between seeds. The results must not.
 const SEEDS: u64 = if cfg!(feature = "soak") { 3 } else { 1 };
 
 fn text_of(kafka: &str) -> String {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/kafka_behaviour/kafka-{kafka}.ndjson"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!(
+        "tests/fixtures/kafka_behaviour/kafka-{kafka}.ndjson"
+    ));
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -32,7 +35,9 @@ fn recording_of(kafka: &str) -> Recording {
 fn report(kafka: &str, found: &[(u64, Difference)]) -> String {
     let mut kinds: BTreeMap<(&str, InitialState), usize> = BTreeMap::new();
     for (_, difference) in found {
-        *kinds.entry((difference.field.name(), difference.state)).or_default() += 1;
+        *kinds
+            .entry((difference.field.name(), difference.state))
+            .or_default() += 1;
     }
     let mut text = format!("{kafka}: {} difference(s): {kinds:?}\n", found.len());
     for (seed, difference) in found.iter().take(LINES_MAX) {
@@ -50,8 +55,14 @@ fn check_release(kafka: &str) {
         for seed in 1..=SEEDS {
             for played in model::run_batch(model::version(kafka), &batch, seed) {
                 // Another test checks that no cell is missing.
-                let Some(recorded) = recording.cells.get(&(played.state, played.action)) else { continue };
-                found.extend(compare::differences(recorded, &played).into_iter().map(|difference| (seed, difference)));
+                let Some(recorded) = recording.cells.get(&(played.state, played.action)) else {
+                    continue;
+                };
+                found.extend(
+                    compare::differences(recorded, &played)
+                        .into_iter()
+                        .map(|difference| (seed, difference)),
+                );
             }
         }
     }
@@ -86,7 +97,10 @@ fn every_cell_is_recorded_or_skipped_with_reason() {
             for &action in Action::ALL {
                 let played = table::skip_reason(state, action).is_none();
                 let recorded = recording.cells.contains_key(&(state, action));
-                assert_eq!(played, recorded, "{kafka} {state}/{action}: the table requires a recording, one exists");
+                assert_eq!(
+                    played, recorded,
+                    "{kafka} {state}/{action}: the table requires a recording, one exists"
+                );
             }
         }
     }
@@ -96,21 +110,36 @@ fn every_cell_is_recorded_or_skipped_with_reason() {
 fn recording_does_not_change_when_read_and_written() {
     for kafka in RELEASES {
         let text = text_of(kafka);
-        assert_eq!(Recording::read(&text).unwrap().write().unwrap(), text, "{kafka}");
+        assert_eq!(
+            Recording::read(&text).unwrap().write().unwrap(),
+            text,
+            "{kafka}"
+        );
     }
 }
 
 #[test]
 fn recording_of_another_release_differs() {
     let recording = recording_of("4.3.1");
-    let batch = CellBatch::all().into_iter().find(|batch| batch.state == InitialState::Shrunk).unwrap();
+    let batch = CellBatch::all()
+        .into_iter()
+        .find(|batch| batch.state == InitialState::Shrunk)
+        .unwrap();
     let played = model::run_batch(model::version("3.9.1"), &batch, 1);
     let found: Vec<Difference> = played
         .iter()
-        .filter_map(|played| Some(compare::differences(recording.cells.get(&(played.state, played.action))?, played)))
+        .filter_map(|played| {
+            Some(compare::differences(
+                recording.cells.get(&(played.state, played.action))?,
+                played,
+            ))
+        })
         .flatten()
         .collect();
-    assert!(!found.is_empty(), "without ELR, the partition must lose its leader after the fence");
+    assert!(
+        !found.is_empty(),
+        "without ELR, the partition must lose its leader after the fence"
+    );
 }
 
 #[test]
@@ -122,7 +151,13 @@ fn change_of_any_field_is_detected() {
                 let mut changed_line = line.clone();
                 if change(&mut changed_line.stages[stage]) {
                     let found = compare::differences(line, &changed_line);
-                    assert!(!found.is_empty(), "{}/{} {}", line.state, line.action, line.stages[stage].stage);
+                    assert!(
+                        !found.is_empty(),
+                        "{}/{} {}",
+                        line.state,
+                        line.action,
+                        line.stages[stage].stage
+                    );
                 }
             }
         }
@@ -131,7 +166,13 @@ fn change_of_any_field_is_detected() {
 
 /// Each function changes one field, and returns `false` if the stage does not have it.
 const CHANGES: &[fn(&mut StageRecord) -> bool] = &[
-    |record| record.answers.first_mut().map(|answer| answer.push('!')).is_some(),
+    |record| {
+        record
+            .answers
+            .first_mut()
+            .map(|answer| answer.push('!'))
+            .is_some()
+    },
     |record| {
         let changed = !record.states.is_empty();
         if changed {
@@ -153,7 +194,10 @@ const CHANGES: &[fn(&mut StageRecord) -> bool] = &[
 ];
 
 fn change_last_value(map: &mut BTreeMap<String, String>) -> bool {
-    map.values_mut().next_back().map(|text| *text = "nothing that was ever seen".to_owned()).is_some()
+    map.values_mut()
+        .next_back()
+        .map(|text| *text = "nothing that was ever seen".to_owned())
+        .is_some()
 }
 
 #[test]
@@ -162,10 +206,15 @@ fn every_allowed_difference_applies_to_recorded_cell() {
         let about = RELEASES.iter().any(|kafka| {
             recording_of(kafka).cells.values().any(|line| {
                 let stages = line.stages.iter().map(|record| record.stage);
-                stages.into_iter().any(|stage| allowance.applies_to(line.state, line.action, stage))
+                stages
+                    .into_iter()
+                    .any(|stage| allowance.applies_to(line.state, line.action, stage))
             })
         });
         assert!(about, "{allowance:?}");
-        assert!(!allowance.reason.is_empty() && !allowance.texts.is_empty(), "{allowance:?}");
+        assert!(
+            !allowance.reason.is_empty() && !allowance.texts.is_empty(),
+            "{allowance:?}"
+        );
     }
 }

@@ -1,12 +1,14 @@
-//! Plays every row of `docs/injected-bugs.md` again: the named check must detect the injected bug, and the run must pass
-//! without the bug.
+//! Plays every row of `docs/injected-bugs.md` again: the named check must detect the injected bug,
+//! and the run must pass without the bug.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use expect_test::expect_file;
-use tanist_sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
+use tanist_sim::bug_scan::{
+    BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page,
+};
 use tanist_sim::checks::INVARIANTS;
 use tanist_sim::injected_bug::InjectedBug;
 
@@ -15,20 +17,27 @@ fn root() -> &'static Path {
 }
 
 fn read_page() -> Vec<DetectedBug> {
-    let text = std::fs::read_to_string(root().join("docs/injected-bugs.md")).expect("cannot read the page");
+    let text = std::fs::read_to_string(root().join("docs/injected-bugs.md"))
+        .expect("cannot read the page");
     parse_page(&text).expect("cannot parse the page: run `make injected-bugs`")
 }
 
 fn scan(rows: &[DetectedBug]) -> BugScan {
     let text = |name: &String| {
-        std::fs::read_to_string(root().join("simulations").join(name)).expect("cannot read the scenario")
+        std::fs::read_to_string(root().join("simulations").join(name))
+            .expect("cannot read the scenario")
     };
     let named = rows.iter().filter_map(|row| match &row.reproducer {
         Reproducer::Scenario(name) => Some(name),
         Reproducer::Seed(_) => None,
     });
     let scenarios: Scenarios = named.map(|name| (name.clone(), text(name))).collect();
-    BugScan { scenarios, seeds: 0, span: Duration::from_secs(600), previous: Vec::new() }
+    BugScan {
+        scenarios,
+        seeds: 0,
+        span: Duration::from_secs(600),
+        previous: Vec::new(),
+    }
 }
 
 #[test]
@@ -37,18 +46,28 @@ fn page_is_complete_and_up_to_date() {
     let bugs: Vec<InjectedBug> = rows.iter().map(|row| row.bug).collect();
     assert_eq!(bugs, InjectedBug::ALL);
     assert!(25 <= bugs.len());
-    // `make bless` updates descriptions. `make injected-bugs` finds out again which check detects which bug.
+    // `make bless` updates descriptions. `make injected-bugs` finds out again which check detects
+    // which bug.
     expect_file!["../../docs/injected-bugs.md"].assert_eq(&render_page(&rows));
 }
 
 #[test]
 fn each_invariant_has_a_bug_that_only_its_check_finds() {
     let rows = read_page();
-    let covered: BTreeSet<&str> =
-        rows.iter().filter(|row| row.uniqueness == Uniqueness::Unique).map(|row| row.invariant.as_str()).collect();
-    let missing: Vec<_> =
-        INVARIANTS.iter().map(|(number, _)| *number).filter(|number| !covered.contains(number)).collect();
-    assert!(missing.is_empty(), "invariants without such a bug: {missing:?}");
+    let covered: BTreeSet<&str> = rows
+        .iter()
+        .filter(|row| row.uniqueness == Uniqueness::Unique)
+        .map(|row| row.invariant.as_str())
+        .collect();
+    let missing: Vec<_> = INVARIANTS
+        .iter()
+        .map(|(number, _)| *number)
+        .filter(|number| !covered.contains(number))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "invariants without such a bug: {missing:?}"
+    );
 }
 
 #[test]
@@ -58,7 +77,12 @@ fn named_check_detects_each_bug() {
     let scan = scan(&rows);
     for row in &rows {
         let found = scan.play(row.bug, &row.reproducer, None);
-        assert_eq!(found.map(|violation| violation.invariant.to_owned()), Some(row.invariant.clone()), "{}", row.bug);
+        assert_eq!(
+            found.map(|violation| violation.invariant.to_owned()),
+            Some(row.invariant.clone()),
+            "{}",
+            row.bug
+        );
     }
 }
 
@@ -67,9 +91,17 @@ fn named_check_detects_each_bug() {
 fn no_other_check_detects_the_bug() {
     let rows = read_page();
     let scan = scan(&rows);
-    for row in rows.iter().filter(|row| row.uniqueness == Uniqueness::Unique) {
+    for row in rows
+        .iter()
+        .filter(|row| row.uniqueness == Uniqueness::Unique)
+    {
         let found = scan.play(row.bug, &row.reproducer, Some(&row.invariant));
-        assert_eq!(found.map(|violation| violation.to_string()), None, "{}", row.bug);
+        assert_eq!(
+            found.map(|violation| violation.to_string()),
+            None,
+            "{}",
+            row.bug
+        );
     }
 }
 
@@ -80,6 +112,11 @@ fn run_without_the_bug_passes() {
     let scan = scan(&rows);
     for row in &rows {
         let found = scan.play_without_bug(row.bug, &row.reproducer);
-        assert_eq!(found.map(|violation| violation.to_string()), None, "{}", row.bug);
+        assert_eq!(
+            found.map(|violation| violation.to_string()),
+            None,
+            "{}",
+            row.bug
+        );
     }
 }

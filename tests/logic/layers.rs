@@ -1,12 +1,14 @@
-//! Checks the layers inside of the crates: a module uses only lower layers, and the pure crates use nothing that would make a
-//! decision depend on more than its arguments. Comments and string literals do not count.
+//! Checks the layers inside of the crates: a module uses only lower layers, and the pure crates use
+//! nothing that would make a decision depend on more than its arguments. Comments and string
+//! literals do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const CONTROL: &str = "crates/core/src/control";
 
-/// The modules of the core and of the program, with their layers. A module uses strictly lower layers and itself.
+/// The modules of the core and of the program, with their layers. A module uses strictly lower
+/// layers and itself.
 const LAYERS: &[(&str, u8)] = &[
     ("crates/core/src/decide", 1),
     ("crates/core/src/kafka", 1),
@@ -24,7 +26,12 @@ const LAYERS: &[(&str, u8)] = &[
     ("src/cli", 5),
 ];
 
-const PURE_CRATES: &[&str] = &["crates/model/src", "crates/text/src", "crates/core/src", "simulations/src"];
+const PURE_CRATES: &[&str] = &[
+    "crates/model/src",
+    "crates/text/src",
+    "crates/core/src",
+    "simulations/src",
+];
 
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
@@ -55,46 +62,91 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
         &["async", "await"],
         "waits only for the trait `Network`, so the simulator can run this code",
     ),
-    ("simulations/src/network.rs", &["async", "await"], "implements the trait `Network` in simulated time"),
-    ("simulations/src/kafka_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
-    ("crates/model/src/places.rs", &["std::net"], "addresses only tell the machines apart"),
-    ("crates/model/src/setting.rs", &["std::net"], "settings contain addresses"),
+    (
+        "simulations/src/network.rs",
+        &["async", "await"],
+        "implements the trait `Network` in simulated time",
+    ),
+    (
+        "simulations/src/kafka_runner.rs",
+        &["async", "await"],
+        "runs asynchronous code of `kafka` in simulated time",
+    ),
+    (
+        "crates/model/src/places.rs",
+        &["std::net"],
+        "addresses only tell the machines apart",
+    ),
+    (
+        "crates/model/src/setting.rs",
+        &["std::net"],
+        "settings contain addresses",
+    ),
 ];
 
 #[test]
 fn modules_use_only_lower_layers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    for file in PURE_CRATES.iter().chain(&["src"]).flat_map(|folder| rust_files(&root.join(folder))) {
+    for file in PURE_CRATES
+        .iter()
+        .chain(&["src"])
+        .flat_map(|folder| rust_files(&root.join(folder)))
+    {
         let name = file.strip_prefix(root).unwrap().display().to_string();
         let text = std::fs::read_to_string(&file).unwrap();
-        found.extend(violations(&name, &text).into_iter().map(|what| format!("{name}: {what}")));
+        found.extend(
+            violations(&name, &text)
+                .into_iter()
+                .map(|what| format!("{name}: {what}")),
+        );
     }
-    assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
+    assert!(
+        found.is_empty(),
+        "{} violations:\n{}",
+        found.len(),
+        found.join("\n")
+    );
 }
 
 #[test]
 fn controller_keeps_the_order_of_its_table() {
     let table = std::fs::read_to_string(source(CONTROL).with_extension("rs")).unwrap();
-    let rows: Vec<&str> = table.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next()).collect();
+    let rows: Vec<&str> = table
+        .lines()
+        .filter_map(|line| line.strip_prefix("//! |")?.split('|').next())
+        .collect();
     let row_of = |file: &str| {
         let module = file.split("::").next().unwrap();
-        let row = rows.iter().position(|names| names.contains(&format!("`{module}`")));
-        (row.unwrap_or_else(|| panic!("add {module} to the table in control.rs")), module.to_owned())
+        let row = rows
+            .iter()
+            .position(|names| names.contains(&format!("`{module}`")));
+        (
+            row.unwrap_or_else(|| panic!("add {module} to the table in control.rs")),
+            module.to_owned(),
+        )
     };
     for (file, imports) in controller_imports() {
         let (own_row, own) = row_of(&file);
         for (row, module) in imports.iter().map(|imported| row_of(imported)) {
-            assert!(module == own || own_row < row, "control::{file} must not use {module}");
+            assert!(
+                module == own || own_row < row,
+                "control::{file} must not use {module}"
+            );
         }
     }
 }
 
 #[test]
 fn controller_has_no_circle_of_imports() {
-    // Take away the files that import none of the remaining ones. What is left is in a circle, or imports one.
+    // Take away the files that import none of the remaining ones. What is left is in a circle, or
+    // imports one.
     let mut left = controller_imports();
-    while let Some(free) = left.keys().find(|file| left[*file].iter().all(|other| !left.contains_key(other))).cloned() {
+    while let Some(free) = left
+        .keys()
+        .find(|file| left[*file].iter().all(|other| !left.contains_key(other)))
+        .cloned()
+    {
         left.remove(&free);
     }
     assert!(left.is_empty(), "{left:#?}");
@@ -104,45 +156,91 @@ fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// Returns the files of the controller, such as `alerts::tracker`, each with the other ones that it imports.
+/// Returns the files of the controller, such as `alerts::tracker`, each with the other ones that it
+/// imports.
 fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
     let folder = source(CONTROL);
-    let module =
-        |file: &Path| file.strip_prefix(&folder).unwrap().with_extension("").display().to_string().replace('/', "::");
+    let module = |file: &Path| {
+        file.strip_prefix(&folder)
+            .unwrap()
+            .with_extension("")
+            .display()
+            .to_string()
+            .replace('/', "::")
+    };
     let files: BTreeMap<String, PathBuf> = rust_files(&folder)
         .into_iter()
         .map(|file| (module(&file), file))
         .filter(|(name, _)| !name.starts_with("tests"))
         .collect();
     let imports = |name: &str, file: &Path| {
-        let parent = name.rsplit_once("::").map(|(parent, _)| format!("{parent}::")).unwrap_or_default();
+        let parent = name
+            .rsplit_once("::")
+            .map(|(parent, _)| format!("{parent}::"))
+            .unwrap_or_default();
         let text = std::fs::read_to_string(file).unwrap();
         let paths = text.lines().filter_map(|line| {
-            let sibling = line.strip_prefix("use super::").map(|path| format!("{parent}{path}"));
+            let sibling = line
+                .strip_prefix("use super::")
+                .map(|path| format!("{parent}{path}"));
             sibling.or_else(|| line.strip_prefix("use crate::control::").map(str::to_owned))
         });
         // The longest name is that of the file, and not that of its folder.
-        let file_of =
-            |path: String| files.keys().rfind(|file| path.starts_with(&format!("{file}::"))).cloned().expect(&path);
+        let file_of = |path: String| {
+            files
+                .keys()
+                .rfind(|file| path.starts_with(&format!("{file}::")))
+                .cloned()
+                .expect(&path)
+        };
         paths.map(file_of).collect()
     };
-    files.iter().map(|(name, file)| (name.clone(), imports(name, file))).collect()
+    files
+        .iter()
+        .map(|(name, file)| (name.clone(), imports(name, file)))
+        .collect()
 }
 
 #[test]
 fn forbidden_imports_are_reported() {
-    let check = |name: &str, text: &str, expected: &[&str]| assert_eq!(violations(name, text), expected, "{text}");
+    let check = |name: &str, text: &str, expected: &[&str]| {
+        assert_eq!(violations(name, text), expected, "{text}")
+    };
     check(
         "crates/core/src/decide/plan.rs",
         "use crate::{decide::Plan, control::Controller};",
         &["must not use control"],
     );
-    check("src/config.rs", "use crate::adapters::clock;", &["must not use adapters"]);
-    check("src/new.rs", "", &["is in no layer: add it to LAYERS in tests/logic/layers.rs"]);
-    check("simulations/src/lib.rs", "fn now() -> std::time::Instant {}", &["`Instant` in a pure crate"]);
-    check("crates/model/src/time.rs", "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";", &[]);
-    check("crates/core/src/decide/score.rs", "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }", &[]);
-    check("src/driver.rs", "use crate::ports::Ledger;\nasync fn run() {}", &[]);
+    check(
+        "src/config.rs",
+        "use crate::adapters::clock;",
+        &["must not use adapters"],
+    );
+    check(
+        "src/new.rs",
+        "",
+        &["is in no layer: add it to LAYERS in tests/logic/layers.rs"],
+    );
+    check(
+        "simulations/src/lib.rs",
+        "fn now() -> std::time::Instant {}",
+        &["`Instant` in a pure crate"],
+    );
+    check(
+        "crates/model/src/time.rs",
+        "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";",
+        &[],
+    );
+    check(
+        "crates/core/src/decide/score.rs",
+        "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }",
+        &[],
+    );
+    check(
+        "src/driver.rs",
+        "use crate::ports::Ledger;\nasync fn run() {}",
+        &[],
+    );
 }
 
 /// Returns the rules that a file breaks. `name` is its path in the repository.
@@ -153,19 +251,27 @@ fn violations(name: &str, text: &str) -> Vec<String> {
     let is_test = name.contains("tests") || code.contains("#![cfg(test)]");
     if PURE_CRATES.iter().any(|folder| name.starts_with(folder)) && !is_test {
         let product = code.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-        let excepted =
-            |word: &str| EXCEPTIONS.iter().any(|(file, words, _)| name.starts_with(file) && words.contains(&word));
-        let impure = IMPURE.iter().filter(|word| !excepted(word) && contains_word(product, word));
+        let excepted = |word: &str| {
+            EXCEPTIONS
+                .iter()
+                .any(|(file, words, _)| name.starts_with(file) && words.contains(&word))
+        };
+        let impure = IMPURE
+            .iter()
+            .filter(|word| !excepted(word) && contains_word(product, word));
         found.extend(impure.map(|word| format!("`{word}` in a pure crate")));
     }
     found
 }
 
 fn layer_violations(name: &str, code: &str) -> Vec<String> {
-    let Some((package, file)) = name.split_once("src/") else { return Vec::new() };
+    let Some((package, file)) = name.split_once("src/") else {
+        return Vec::new();
+    };
     let module = file.split(['/', '.']).next().unwrap();
-    let in_package =
-        |(path, layer): &(&'static str, u8)| Some((path.strip_prefix(package)?.strip_prefix("src/")?, *layer));
+    let in_package = |(path, layer): &(&'static str, u8)| {
+        Some((path.strip_prefix(package)?.strip_prefix("src/")?, *layer))
+    };
     let layers: Vec<(&str, u8)> = LAYERS.iter().filter_map(in_package).collect();
     if layers.is_empty() || ["lib", "main"].contains(&module) {
         return Vec::new();
@@ -173,8 +279,12 @@ fn layer_violations(name: &str, code: &str) -> Vec<String> {
     let Some((_, own)) = layers.iter().find(|(other, _)| *other == module) else {
         return vec!["is in no layer: add it to LAYERS in tests/logic/layers.rs".to_owned()];
     };
-    let forbidden = layers.iter().filter(|(other, layer)| *other != module && own <= layer && uses_module(code, other));
-    forbidden.map(|(other, _)| format!("must not use {other}")).collect()
+    let forbidden = layers
+        .iter()
+        .filter(|(other, layer)| *other != module && own <= layer && uses_module(code, other));
+    forbidden
+        .map(|(other, _)| format!("must not use {other}"))
+        .collect()
 }
 
 /// Returns whether the code names `crate::module`, also in braces: `use crate::{a, module::B}`.
@@ -196,18 +306,29 @@ fn contains_word(code: &str, word: &str) -> bool {
     })
 }
 
-/// Removes line comments and the contents of strings on one line, which is how this project writes them.
+/// Removes line comments and the contents of strings on one line, which is how this project writes
+/// them.
 fn without_comments_and_strings(text: &str) -> String {
     let line_of_code = |line: &str| {
         let outside_strings: String = line.replace("\\\"", "").split('"').step_by(2).collect();
-        outside_strings.split("//").next().unwrap_or_default().to_owned() + "\n"
+        outside_strings
+            .split("//")
+            .next()
+            .unwrap_or_default()
+            .to_owned()
+            + "\n"
     };
     text.lines().map(line_of_code).collect()
 }
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let entries = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let (folders, files): (Vec<_>, Vec<_>) = entries.partition(|path| path.is_dir());
-    let rust = files.into_iter().filter(|file| file.extension().is_some_and(|extension| extension == "rs"));
-    rust.chain(folders.iter().flat_map(|inner| rust_files(inner))).collect()
+    let rust = files
+        .into_iter()
+        .filter(|file| file.extension().is_some_and(|extension| extension == "rs"));
+    rust.chain(folders.iter().flat_map(|inner| rust_files(inner)))
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Tests of the pure layers that are too large or too slow for unit tests. They need neither Kafka nor a network.
+//! Tests of the pure layers that are too large or too slow for unit tests. They need neither Kafka
+//! nor a network.
 #![cfg(test)]
 
 #[path = "../common/alone.rs"]

@@ -1,6 +1,7 @@
 //! Replays decisions that were recorded on a real cluster. They must give the same result again.
 //!
-//! `tests/fixtures/recorded/` contains exported audit logs. CONTRIBUTING.md explains how to record new ones.
+//! `tests/fixtures/recorded/` contains exported audit logs. CONTRIBUTING.md explains how to record
+//! new ones.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,14 +16,22 @@ use tanist_model::record::{Body, DecidedAction, Record};
 
 fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");
-    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<PathBuf> = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     files.sort();
     files
 }
 
 fn records(file: &Path) -> Vec<Record> {
-    let lines: Vec<Vec<u8>> = read_lines(fs::read(file).unwrap().as_slice()).collect::<Result<_, _>>().unwrap();
-    lines[1..].iter().map(|line| from_canonical_bytes(&from_line(line).unwrap().bytes).unwrap()).collect()
+    let lines: Vec<Vec<u8>> = read_lines(fs::read(file).unwrap().as_slice())
+        .collect::<Result<_, _>>()
+        .unwrap();
+    lines[1..]
+        .iter()
+        .map(|line| from_canonical_bytes(&from_line(line).unwrap().bytes).unwrap())
+        .collect()
 }
 
 #[test]
@@ -45,16 +54,30 @@ fn recorded_decisions_give_the_same_result() {
                 assert_eq!(recorded.digest(), record.policy, "{}", file.display());
                 policy = Some(recorded);
             }
-            let Body::Decided(decision) = &record.body else { continue };
-            let policy = policy.as_ref().expect("the policy is recorded before the first decision");
-            assert_eq!(replay(decision, policy), ReplayResult::Same, "{}: record {}", file.display(), index + 1);
+            let Body::Decided(decision) = &record.body else {
+                continue;
+            };
+            let policy = policy
+                .as_ref()
+                .expect("the policy is recorded before the first decision");
+            assert_eq!(
+                replay(decision, policy),
+                ReplayResult::Same,
+                "{}: record {}",
+                file.display(),
+                index + 1
+            );
             replayed += 1;
             acted += u32::from(matches!(decision.verdict, DecidedAction::Act { .. }));
             kinds.extend(decision.finding.iter().map(|finding| finding.kind));
         }
     }
     println!("{replayed} decisions replayed, {acted} of them started a plan; findings: {kinds:?}");
-    let wanted = [FindingKind::BrokerCrashed, FindingKind::BrokerUnresponsive, FindingKind::ClientListenerUnreachable];
+    let wanted = [
+        FindingKind::BrokerCrashed,
+        FindingKind::BrokerUnresponsive,
+        FindingKind::ClientListenerUnreachable,
+    ];
     assert!(wanted.iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
     assert!(3 <= acted, "too few decisions started a plan: {acted}");
 }
@@ -63,14 +86,30 @@ fn recorded_decisions_give_the_same_result() {
 fn export_can_be_replayed_unless_it_was_changed() {
     let replay = |file: &Path| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"));
-        let output = command.args(["replay", "inc-4", "--export"]).arg(file).output().unwrap();
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        let output = command
+            .args(["replay", "inc-4", "--export"])
+            .arg(file)
+            .output()
+            .unwrap();
+        (
+            output.status.code(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
     };
     let file = recorded().remove(0);
     let (status, text) = replay(&file);
-    assert!(status == Some(0) && text.contains("the replay gives the same plan"), "{text}");
+    assert!(
+        status == Some(0) && text.contains("the replay gives the same plan"),
+        "{text}"
+    );
     let changed = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&changed, fs::read_to_string(file).unwrap().replace(r#""paused":false"#, r#""paused":true"#)).unwrap();
+    fs::write(
+        &changed,
+        fs::read_to_string(file)
+            .unwrap()
+            .replace(r#""paused":false"#, r#""paused":true"#),
+    )
+    .unwrap();
     let (status, text) = replay(changed.path());
     assert!(status == Some(2) && text.contains("broken"), "{text}");
 }

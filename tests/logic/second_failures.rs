@@ -1,4 +1,5 @@
-//! An old incident never hides a new failure: each fault after each way in which a broker comes back.
+//! An old incident never hides a new failure: each fault after each way in which a broker comes
+//! back.
 
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
@@ -6,7 +7,14 @@ use tanist_model::record::Body;
 use tanist_sim::scenario::{Command, Player, commands_of};
 use tanist_sim::world::TimelineEvent;
 
-const FIRST_FAULTS: [&str; 6] = ["terminate", "kill", "stop", "client-cut", "client-freeze", "controller-cut"];
+const FIRST_FAULTS: [&str; 6] = [
+    "terminate",
+    "kill",
+    "stop",
+    "client-cut",
+    "client-freeze",
+    "controller-cut",
+];
 
 /// Each with the findings that may name it.
 const SECOND_FAULTS: [(&str, &[FindingKind]); 4] = [
@@ -28,24 +36,34 @@ const MOMENTS: [&str; 4] = [
     "heal FIRST b1\nrun 15s\nundo inc-4 by alice\nrun 3s\nSECOND b1",
 ];
 
-/// The second fault must get a finding of its own. All partitions must accept writes before Kafka would have helped, and also
-/// after its rebalance at five minutes.
+/// The second fault must get a finding of its own. All partitions must accept writes before Kafka
+/// would have helped, and also after its rebalance at five minutes.
 fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> Result<(), String> {
     let middle = moment.replace("FIRST", first).replace("SECOND", second);
     let text = format!(
         "world brokers=3 partitions=3 writes=20\nuntil 4m\n{first} b1\nrun 15s\n{middle}\n\
          run 6s\nexpect all serve\nuntil 320s\nexpect all serve\n"
     );
-    // A broker that stays silent while it follows the metadata log again looks like one whose disk hangs, so it keeps that name.
-    let stays_silent = moment == MOMENTS[0] && second == "client-freeze" && ["terminate", "stop"].contains(&first);
-    let names = if stays_silent { &[FindingKind::BrokerUnresponsive] } else { names };
+    // A broker that stays silent while it follows the metadata log again looks like one whose disk
+    // hangs, so it keeps that name.
+    let stays_silent =
+        moment == MOMENTS[0] && second == "client-freeze" && ["terminate", "stop"].contains(&first);
+    let names = if stays_silent {
+        &[FindingKind::BrokerUnresponsive]
+    } else {
+        names
+    };
     let (mut player, mut name) = (Player::default(), None);
     for command in &commands_of(&text).unwrap() {
         let timeline = player.run(command);
         if matches!(command, Command::Inflict(_)) && !stays_silent {
             name = None;
         }
-        name = timeline.iter().rev().find_map(|(_, event)| finding_about_b1(event)).or(name);
+        name = timeline
+            .iter()
+            .rev()
+            .find_map(|(_, event)| finding_about_b1(event))
+            .or(name);
     }
     match (player.violation(), player.failures()) {
         (None, []) if name.is_some_and(|kind| names.contains(&kind)) => Ok(()),
@@ -54,9 +72,13 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
 }
 
 fn finding_about_b1(event: &TimelineEvent) -> Option<FindingKind> {
-    let TimelineEvent::RecordCommitted(_, record) = event else { return None };
+    let TimelineEvent::RecordCommitted(_, record) = event else {
+        return None;
+    };
     match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+        Body::IncidentOpened(finding)
+        | Body::FailedAgain(finding)
+        | Body::IncidentReclassified { to: finding, .. } => {
             (finding.broker == BrokerId(1)).then_some(finding.kind)
         }
         _ => None,
@@ -66,14 +88,19 @@ fn finding_about_b1(event: &TimelineEvent) -> Option<FindingKind> {
 #[test]
 fn each_fault_is_handled_after_each_return() {
     let cases = FIRST_FAULTS.into_iter().flat_map(|first| {
-        MOMENTS.into_iter().flat_map(move |moment| SECOND_FAULTS.map(|second| (first, moment, second)))
+        MOMENTS
+            .into_iter()
+            .flat_map(move |moment| SECOND_FAULTS.map(|second| (first, moment, second)))
     });
-    // Only the client port can have a second fault before the first one has ended, and only if it was not the first one's.
+    // Only the client port can have a second fault before the first one has ended, and only if it
+    // was not the first one's.
     let cases = cases.filter(|(first, moment, (second, _))| {
         *moment != MOMENTS[0] || second.starts_with("client") && !first.starts_with("client")
     });
     let step = if cfg!(feature = "soak") { 1 } else { 23 };
-    let failed: Vec<String> =
-        cases.step_by(step).filter_map(|(first, moment, second)| play(first, moment, second).err()).collect();
+    let failed: Vec<String> = cases
+        .step_by(step)
+        .filter_map(|(first, moment, second)| play(first, moment, second).err())
+        .collect();
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
 }

@@ -37,16 +37,29 @@ enum Attack {
     Questions,
 }
 
-const ATTACKS: [Attack; 6] =
-    [Attack::EndlessForm, Attack::Http2, Attack::SilentNode, Attack::SlowRequest, Attack::LongChat, Attack::Questions];
+const ATTACKS: [Attack; 6] = [
+    Attack::EndlessForm,
+    Attack::Http2,
+    Attack::SilentNode,
+    Attack::SlowRequest,
+    Attack::LongChat,
+    Attack::Questions,
+];
 
 pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
     let loaded = testbed.load_topic("attacked").await;
     let mut attackers = JoinSet::new();
     for id in NODE_IDS {
-        let (http, nodes) = (testbed.trio.http_address(id).unwrap(), testbed.trio.node_address(id).unwrap());
+        let (http, nodes) = (
+            testbed.trio.http_address(id).unwrap(),
+            testbed.trio.node_address(id).unwrap(),
+        );
         for attack in ATTACKS {
-            let target = if matches!(attack, Attack::SilentNode) { nodes } else { http };
+            let target = if matches!(attack, Attack::SilentNode) {
+                nodes
+            } else {
+                http
+            };
             for machine in MACHINES {
                 // One reader with a loop is enough. More would only keep all cores busy.
                 let readers = matches!(attack, Attack::LongChat | Attack::Questions);
@@ -61,7 +74,10 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
 
     for id in NODE_IDS {
         let address = testbed.trio.http_address(id).unwrap();
-        until("health checks to work", async || is_alive(address).await.then_some(())).await;
+        until("health checks to work", async || {
+            is_alive(address).await.then_some(())
+        })
+        .await;
     }
     // Two restarted nodes need places for their handshakes.
     for id in [1, 2] {
@@ -104,7 +120,12 @@ async fn connect(machine: u8, target: SocketAddr) -> std::io::Result<TcpStream> 
     socket.connect(target).await
 }
 
-async fn attack_once(attack: Attack, mut stream: TcpStream, number: usize, round: u32) -> std::io::Result<()> {
+async fn attack_once(
+    attack: Attack,
+    mut stream: TcpStream,
+    number: usize,
+    round: u32,
+) -> std::io::Result<()> {
     let form = |path: &str, length: &str| {
         format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\n\
@@ -113,32 +134,49 @@ async fn attack_once(attack: Attack, mut stream: TcpStream, number: usize, round
     };
     match attack {
         Attack::EndlessForm => {
-            stream.write_all(form("/sign-in", "Transfer-Encoding: chunked").as_bytes()).await?;
+            stream
+                .write_all(form("/sign-in", "Transfer-Encoding: chunked").as_bytes())
+                .await?;
             let chunk = format!("10000\r\n{}\r\n", "x".repeat(0x10000));
             loop {
                 stream.write_all(chunk.as_bytes()).await?;
             }
         }
         Attack::Http2 => {
-            stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
+            stream
+                .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+                .await?;
             // SETTINGS with the largest window, see RFC 9113, section 6.5.
-            stream.write_all(&[0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0x7f, 0xff, 0xff, 0xff]).await?;
+            stream
+                .write_all(&[0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0x7f, 0xff, 0xff, 0xff])
+                .await?;
         }
         Attack::SilentNode => {}
         Attack::SlowRequest => {
-            for byte in b"GET / HTTP/1.1\r\nHost: localhost\r\nX-Slow: ".iter().chain(std::iter::repeat(&b'x')) {
+            for byte in b"GET / HTTP/1.1\r\nHost: localhost\r\nX-Slow: "
+                .iter()
+                .chain(std::iter::repeat(&b'x'))
+            {
                 stream.write_all(&[*byte]).await?;
                 sleep(Duration::from_millis(200)).await;
             }
         }
         Attack::LongChat => {
             let body = format!("say=status&talk={}", "%5B".repeat(300_000));
-            let request = form("/chat", &format!("Content-Length: {}\r\nConnection: close", body.len()));
-            stream.write_all(format!("{request}{body}").as_bytes()).await?;
+            let request = form(
+                "/chat",
+                &format!("Content-Length: {}\r\nConnection: close", body.len()),
+            );
+            stream
+                .write_all(format!("{request}{body}").as_bytes())
+                .await?;
         }
         Attack::Questions => {
             let request = format!(
-                "GET /partitions?search={number}-{round} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+                "GET /partitions?search={number}-{round} HTTP/1.1\r\n\
+                 Host: localhost\r\n\
+                 Connection: close\r\n\
+                 \r\n"
             );
             stream.write_all(request.as_bytes()).await?;
         }
@@ -151,16 +189,23 @@ async fn attack_once(attack: Attack, mut stream: TcpStream, number: usize, round
 async fn is_alive(address: SocketAddr) -> bool {
     let asked = async {
         let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await?;
+        stream
+            .write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            .await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;
         std::io::Result::Ok(answer.starts_with("HTTP/1.1 200"))
     };
-    timeout(Duration::from_secs(1), asked).await.is_ok_and(|answer| answer.is_ok_and(|is_fine| is_fine))
+    timeout(Duration::from_secs(1), asked)
+        .await
+        .is_ok_and(|answer| answer.is_ok_and(|is_fine| is_fine))
 }
 
 fn peak_memory_kb(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))
+        .unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }

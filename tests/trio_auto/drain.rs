@@ -1,11 +1,13 @@
-//! Moves all replicas away from a broker and back, while clients write. The node that leads the trio dies while Kafka
-//! copies data, and again between two batches.
+//! Moves all replicas away from a broker and back, while clients write. The node that leads the
+//! trio dies while Kafka copies data, and again between two batches.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights, TopicPartition};
+use tanist::adapters::kafka::wire::{
+    Configured, Connection, Endpoint, Options, Rights, TopicPartition,
+};
 use tanist_lab::{Acks, LabRequests};
 use tanist_lab::{BrokerId, Listener, TopicPlan};
 use tanist_model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
@@ -25,15 +27,26 @@ const RECORD_BYTES: usize = 900_000;
 const WITHIN: Duration = Duration::from_secs(10);
 
 async fn connect(testbed: &Testbed, broker: BrokerId) -> Connection {
-    let address = testbed.cluster.broker_address(broker, Listener::Clients).unwrap();
+    let address = testbed
+        .cluster
+        .broker_address(broker, Listener::Clients)
+        .unwrap();
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-    Connection::open(&endpoint, &Options::new(Rights::ReadWrite)).await.unwrap()
+    Connection::open(&endpoint, &Options::new(Rights::ReadWrite))
+        .await
+        .unwrap()
 }
 
 async fn fill(testbed: &Testbed, topic: &str) {
     let leader = connect(testbed, VICTIM).await;
-    for partition in (0..).take(PARTITIONS).flat_map(|partition| [partition; RECORDS_PER_PARTITION]) {
-        let record = [(TopicPartition::new(topic, partition), Bytes::from(vec![b'x'; RECORD_BYTES]))];
+    for partition in (0..)
+        .take(PARTITIONS)
+        .flat_map(|partition| [partition; RECORDS_PER_PARTITION])
+    {
+        let record = [(
+            TopicPartition::new(topic, partition),
+            Bytes::from(vec![b'x'; RECORD_BYTES]),
+        )];
         let answer = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
         assert!(answer.body[0].offset.is_ok(), "{answer:?}");
     }
@@ -41,29 +54,63 @@ async fn fill(testbed: &Testbed, topic: &str) {
 
 /// Returns the limits for copies that Kafka uses now.
 pub(crate) async fn throttles(testbed: &Testbed, topic: &str) -> Vec<String> {
-    const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-    const REPLICAS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+    const RATES: [&str; 2] = [
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+    ];
+    const REPLICAS: [&str; 2] = [
+        "leader.replication.throttled.replicas",
+        "follower.replication.throttled.replicas",
+    ];
     let mut found = Vec::new();
     for broker in testbed.cluster.brokers() {
         let connection = connect(testbed, broker).await;
-        for (owner, names) in [(Configured::Broker(broker.0), RATES), (Configured::Topic(topic.to_owned()), REPLICAS)] {
-            found.extend(connection.settings(&[owner], &names, WITHIN).await.unwrap().body.found);
+        for (owner, names) in [
+            (Configured::Broker(broker.0), RATES),
+            (Configured::Topic(topic.to_owned()), REPLICAS),
+        ] {
+            found.extend(
+                connection
+                    .settings(&[owner], &names, WITHIN)
+                    .await
+                    .unwrap()
+                    .body
+                    .found,
+            );
         }
     }
-    found.into_iter().filter_map(|setting| setting.value).filter(|value| !value.is_empty()).collect()
+    found
+        .into_iter()
+        .filter_map(|setting| setting.value)
+        .filter(|value| !value.is_empty())
+        .collect()
 }
 
 /// Runs a command on the node that leads the trio. Returns the change that it shows.
 async fn change(testbed: &Testbed, node: u8, command: &[&str]) -> ChangeView {
-    let output = testbed.trio.run_command(node, &[&["change"], command, &["-o", "json"]].concat()).await.unwrap();
+    let output = testbed
+        .trio
+        .run_command(node, &[&["change"], command, &["-o", "json"]].concat())
+        .await
+        .unwrap();
     let mut answer = output.json().unwrap();
-    serde_json::from_value(answer["change"].take()).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+    serde_json::from_value(answer["change"].take())
+        .unwrap_or_else(|error| panic!("{error}: {output:?}"))
 }
 
 /// Requests a change and approves it. Returns its ID.
 async fn start(testbed: &Testbed, node: u8, command: &[&str]) -> String {
-    let id = change(testbed, node, command).await.summary.id.unwrap().to_string();
-    let approved = testbed.trio.run_command(node, &["approve", &id]).await.unwrap();
+    let id = change(testbed, node, command)
+        .await
+        .summary
+        .id
+        .unwrap()
+        .to_string();
+    let approved = testbed
+        .trio
+        .run_command(node, &["approve", &id])
+        .await
+        .unwrap();
     assert_eq!(approved.exit_code, 0, "{approved:?}");
     id
 }
@@ -71,7 +118,10 @@ async fn start(testbed: &Testbed, node: u8, command: &[&str]) -> String {
 async fn await_end(testbed: &Testbed, node: u8, id: &str) {
     until("the change to end", async || {
         let status = change(testbed, node, &["show", id]).await.summary.status;
-        assert!(matches!(status, ChangeStatus::Running | ChangeStatus::Done), "{status:?}");
+        assert!(
+            matches!(status, ChangeStatus::Running | ChangeStatus::Done),
+            "{status:?}"
+        );
         (status == ChangeStatus::Done).then_some(())
     })
     .await;
@@ -84,9 +134,16 @@ async fn leader_and_follower(testbed: &Testbed) -> (u8, u8) {
 }
 
 /// Returns the size of each batch of a change, and the node that has sent it.
-async fn batches(testbed: &Testbed, loaded: &LoadedTopic, node: u8, id: &str) -> Vec<(usize, NodeId)> {
+async fn batches(
+    testbed: &Testbed,
+    loaded: &LoadedTopic,
+    node: u8,
+    id: &str,
+) -> Vec<(usize, NodeId)> {
     let records = testbed.records(node, loaded).await;
-    let of_change = intents(&records).into_iter().filter(|intent| ChangeId(intent.incident).to_string() == id);
+    let of_change = intents(&records)
+        .into_iter()
+        .filter(|intent| ChangeId(intent.incident).to_string() == id);
     let batch = of_change.filter_map(|intent| match &intent.plan.steps[0].action {
         Action::Change(ChangeStep::Reassign { partitions }) => Some((partitions.len(), intent.by)),
         _ => None,
@@ -97,18 +154,32 @@ async fn batches(testbed: &Testbed, loaded: &LoadedTopic, node: u8, id: &str) ->
 /// Returns how many partitions have a replica on the broker that is drained.
 async fn partitions_on_victim(testbed: &Testbed, loaded: &LoadedTopic) -> usize {
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
-    topic.partitions.iter().filter(|partition| partition.replicas.contains(&VICTIM.0)).count()
+    topic
+        .partitions
+        .iter()
+        .filter(|partition| partition.replicas.contains(&VICTIM.0))
+        .count()
 }
 
 pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testbed) {
-    let plan = TopicPlan::led_by("drain", VICTIM, PARTITIONS, &[VICTIM, BrokerId(2), BrokerId(3)]);
+    let plan = TopicPlan::led_by(
+        "drain",
+        VICTIM,
+        PARTITIONS,
+        &[VICTIM, BrokerId(2), BrokerId(3)],
+    );
     let loaded = testbed.load_topic_as_planned(plan).await;
     fill(testbed, &loaded.topic.name).await;
     let (leader, follower) = leader_and_follower(testbed).await;
     until("the trio to know the sizes", async || {
-        let plan = change(testbed, leader, &["drain", "b1", "--dry-run"]).await.plan;
+        let plan = change(testbed, leader, &["drain", "b1", "--dry-run"])
+            .await
+            .plan;
         let preview = &plan.preview;
-        preview.bytes.filter(|_| preview.throttle_bytes_per_s.is_some()).map(|_| println!("drain: {preview:?}"))
+        preview
+            .bytes
+            .filter(|_| preview.throttle_bytes_per_s.is_some())
+            .map(|_| println!("drain: {preview:?}"))
     })
     .await;
 
@@ -117,14 +188,26 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
     let drain = start(testbed, leader, &["drain", "b1"]).await;
     until("Kafka to copy data", async || {
         let summary = change(testbed, leader, &["show", &drain]).await.summary;
-        assert_eq!(summary.status, ChangeStatus::Running, "the leading node must die while data is copied");
+        assert_eq!(
+            summary.status,
+            ChangeStatus::Running,
+            "the leading node must die while data is copied"
+        );
         let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
-        topic.partitions.iter().any(|partition| 3 < partition.replicas.len()).then_some(())
+        topic
+            .partitions
+            .iter()
+            .any(|partition| 3 < partition.replicas.len())
+            .then_some(())
     })
     .await;
     testbed.trio.kill_node(leader).unwrap();
     await_end(testbed, follower, &drain).await;
-    println!("drain: finished after {:?}; clients: {:?}", began.elapsed(), loaded.load.stats());
+    println!(
+        "drain: finished after {:?}; clients: {:?}",
+        began.elapsed(),
+        loaded.load.stats()
+    );
     assert_eq!(partitions_on_victim(testbed, &loaded).await, 0);
     testbed.trio.start_node(leader).unwrap();
     testbed.await_calm().await;
@@ -136,20 +219,32 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
     testbed.end(loaded).await;
 }
 
-/// Moves the replicas back. The leading node dies when the first batch is copied and the second one has not begun.
+/// Moves the replicas back. The leading node dies when the first batch is copied and the second one
+/// has not begun.
 async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
     let (leader, follower) = leader_and_follower(testbed).await;
     let back = start(testbed, leader, &["return", "b1"]).await;
-    until("Kafka to copy the first batch", async || (0 < partitions_on_victim(testbed, loaded).await).then_some(()))
-        .await;
+    until("Kafka to copy the first batch", async || {
+        (0 < partitions_on_victim(testbed, loaded).await).then_some(())
+    })
+    .await;
     // Without a pause, the second batch would follow within milliseconds.
-    testbed.says(&["pause", "--reason", "between two batches"]).await;
+    testbed
+        .says(&["pause", "--reason", "between two batches"])
+        .await;
     until("the end of the first batch", async || {
-        let (left, all) = change(testbed, leader, &["show", &back]).await.summary.copying.unwrap();
+        let (left, all) = change(testbed, leader, &["show", &back])
+            .await
+            .summary
+            .copying
+            .unwrap();
         (usize::try_from(all - left) == Ok(BATCH_PARTITIONS)).then_some(())
     })
     .await;
-    assert!(!throttles(testbed, &loaded.topic.name).await.is_empty(), "the copies must be limited");
+    assert!(
+        !throttles(testbed, &loaded.topic.name).await.is_empty(),
+        "the copies must be limited"
+    );
     testbed.trio.kill_node(leader).unwrap();
     until("another node to resume", async || {
         let output = testbed.trio.run_command(follower, &["resume"]).await.ok()?;
@@ -160,13 +255,20 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
     let batches = batches(testbed, loaded, follower, &back).await;
     let dead = NodeId(leader.into());
     // If Kafka answers too late, the second batch is sent twice.
-    let [(BATCH_PARTITIONS, first), rest @ ..] = batches.as_slice() else { panic!("{batches:?}") };
+    let [(BATCH_PARTITIONS, first), rest @ ..] = batches.as_slice() else {
+        panic!("{batches:?}")
+    };
     assert!(
         *first == dead && !rest.is_empty() && rest.iter().all(|(_, node)| *node != dead),
         "n{leader} must die between the batches: {batches:?}"
     );
-    until("the end of all limits", async || throttles(testbed, &loaded.topic.name).await.is_empty().then_some(()))
-        .await;
+    until("the end of all limits", async || {
+        throttles(testbed, &loaded.topic.name)
+            .await
+            .is_empty()
+            .then_some(())
+    })
+    .await;
     testbed.trio.start_node(leader).unwrap();
     testbed.await_calm().await;
 }

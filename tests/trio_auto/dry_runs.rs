@@ -1,4 +1,5 @@
-//! Compares what `tanist whatif` says before a fault with what then happens, and replays each decision.
+//! Compares what `tanist whatif` says before a fault with what then happens, and replays each
+//! decision.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ async fn ask<T: DeserializeOwned>(testbed: &Testbed, command: &str) -> (T, i32) 
     let mut answer = output.json().unwrap();
     let kind = answer["kind"].as_str().unwrap().to_owned();
     (
-        serde_json::from_value(answer[kind].take()).unwrap_or_else(|error| panic!("{error}: {}", output.stdout)),
+        serde_json::from_value(answer[kind].take())
+            .unwrap_or_else(|error| panic!("{error}: {}", output.stdout)),
         output.exit_code,
     )
 }
@@ -33,29 +35,53 @@ impl Forecast {
     /// Asks as soon as the nodes know the topic, with its settings and its log ends.
     pub(crate) async fn make(testbed: &Testbed, topic: &TopicView, question: &str) -> Self {
         let (view, exit_code) = until("a forecast about the topic", async || {
-            let (view, exit_code): (WhatIfView, _) = ask(testbed, &format!("whatif {question}")).await;
-            let knows_topic = view.topics.values().any(|name| *name == topic.name) && view.basis.unknown.is_empty();
-            let has_log_ends = view.leaders.iter().all(|group| !group.scores.is_empty() || group.with_tanist.is_none());
+            let (view, exit_code): (WhatIfView, _) =
+                ask(testbed, &format!("whatif {question}")).await;
+            let knows_topic = view.topics.values().any(|name| *name == topic.name)
+                && view.basis.unknown.is_empty();
+            let has_log_ends = view
+                .leaders
+                .iter()
+                .all(|group| !group.scores.is_empty() || group.with_tanist.is_none());
             (knows_topic && has_log_ends && view.unread_replicas == 0).then_some((view, exit_code))
         })
         .await;
         assert_eq!(exit_code, i32::from(view.expected().stops_writes()));
         println!("whatif {question}: {:?}", view.leaders);
-        let mut leaders: BTreeMap<_, _> =
-            topic.partitions.iter().map(|partition| (partition.index, partition.leader)).collect();
+        let mut leaders: BTreeMap<_, _> = topic
+            .partitions
+            .iter()
+            .map(|partition| (partition.index, partition.leader))
+            .collect();
         for group in &view.leaders {
-            let own = group.partitions.iter().filter(|id| view.topics[&id.topic] == topic.name);
+            let own = group
+                .partitions
+                .iter()
+                .filter(|id| view.topics[&id.topic] == topic.name);
             leaders.extend(own.map(|id| (id.number, group.with_tanist.map(|broker| broker.0))));
         }
-        let count = |topics: &TopicCounts| topics.get(&topic.name).map_or(0, |count| *count as usize);
-        Self { leaders, stopped: count(&view.with_tanist.offline) + count(&view.with_tanist.under_min_isr) }
+        let count =
+            |topics: &TopicCounts| topics.get(&topic.name).map_or(0, |count| *count as usize);
+        Self {
+            leaders,
+            stopped: count(&view.with_tanist.offline) + count(&view.with_tanist.under_min_isr),
+        }
     }
 
-    /// Waits until the partitions have the leaders of the forecast. Nothing moves them again while the fault lasts.
+    /// Waits until the partitions have the leaders of the forecast. Nothing moves them again while
+    /// the fault lasts.
     pub(crate) async fn has_leaders(&self, testbed: &Testbed, topic: &str) {
         let leader = |partition: &PartitionView| (partition.index, partition.leader);
         until(&format!("the leaders {:?}", self.leaders), async || {
-            let now: BTreeMap<_, _> = testbed.cluster.topic(topic).await.ok()?.partitions.iter().map(leader).collect();
+            let now: BTreeMap<_, _> = testbed
+                .cluster
+                .topic(topic)
+                .await
+                .ok()?
+                .partitions
+                .iter()
+                .map(leader)
+                .collect();
             (now == self.leaders).then_some(())
         })
         .await;
@@ -64,14 +90,25 @@ impl Forecast {
     /// Writes to each partition. Kafka has fenced dead brokers long before that ends.
     async fn has_stopped_partitions(&self, testbed: &Testbed, topic: &str) {
         let partitions = i32::try_from(self.leaders.len()).unwrap();
-        let probe = Probe::new(testbed.cluster.bootstrap(Listener::Clients), topic, partitions);
-        let recovery = probe.first_success(Acks::All, tanist::adapters::clock::now(), PATIENCE / 4).await;
-        let stopped = recovery.recovered_after.values().filter(|after| after.is_none()).count();
+        let probe = Probe::new(
+            testbed.cluster.bootstrap(Listener::Clients),
+            topic,
+            partitions,
+        );
+        let recovery = probe
+            .first_success(Acks::All, tanist::adapters::clock::now(), PATIENCE / 4)
+            .await;
+        let stopped = recovery
+            .recovered_after
+            .values()
+            .filter(|after| after.is_none())
+            .count();
         assert_eq!(stopped, self.stopped, "{recovery:?}");
     }
 }
 
-/// Lets a fault happen after its forecast. The failback waits for an hour in these trios, so a person ends the incident.
+/// Lets a fault happen after its forecast. The failback waits for an hour in these trios, so a
+/// person ends the incident.
 async fn comes_true(testbed: &Testbed, loaded: &LoadedTopic, question: &str, fault: &str) {
     let name = &loaded.topic.name;
     let before = testbed.cluster.await_in_sync(name, PATIENCE).await.unwrap();
@@ -87,7 +124,14 @@ async fn comes_true(testbed: &Testbed, loaded: &LoadedTopic, question: &str, fau
     );
     testbed.cluster.heal(&fault).unwrap();
     testbed.undo_all().await;
-    testbed.cluster.admin_client().await.unwrap().elect_preferred(&before).await.unwrap();
+    testbed
+        .cluster
+        .admin_client()
+        .await
+        .unwrap()
+        .elect_preferred(&before)
+        .await
+        .unwrap();
     testbed.failed_back(loaded).await;
 }
 
@@ -116,7 +160,9 @@ fn across_racks(name: &str) -> TopicPlan {
 
 /// Gray failures come first, because Tanist does not look for them in the minute after a restart.
 pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &Testbed) {
-    let loaded = testbed.load_topic_as_planned(across_racks("one-broker")).await;
+    let loaded = testbed
+        .load_topic_as_planned(across_racks("one-broker"))
+        .await;
     tokio::time::sleep(crate::gray::SEEN_TO_GROW).await;
     for (question, fault) in [
         ("b1 --fault followers", "replication-freeze b1"),
@@ -139,7 +185,11 @@ pub(crate) async fn forecasts_for_several_brokers_come_true(testbed: &Testbed) {
 
 pub(crate) async fn forecast_for_few_replicas_comes_true(testbed: &Testbed) {
     let replicas = [1, 2, 1, 3].map(|broker| vec![BrokerId(broker)]).to_vec();
-    let plan = TopicPlan { name: "few-replicas".to_owned(), replicas, settings: Vec::new() };
+    let plan = TopicPlan {
+        name: "few-replicas".to_owned(),
+        replicas,
+        settings: Vec::new(),
+    };
     let loaded = testbed.load_topic_as_planned(plan).await;
     comes_true(testbed, &loaded, "b1", "kill b1").await;
     testbed.end(loaded).await;

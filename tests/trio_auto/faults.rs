@@ -14,7 +14,8 @@ use tanist_model::topology::BrokerState;
 use crate::dry_runs::Forecast;
 use crate::testbed::{Intent, LoadedTopic, Testbed, VICTIM, intents, opened, until};
 
-/// Kafka alone needs 7 to 10 s after a kill or a freeze. If the recovery is faster, Tanist caused it.
+/// Kafka alone needs 7 to 10 s after a kill or a freeze. If the recovery is faster, Tanist caused
+/// it.
 pub(crate) const BEFORE_KAFKA: Duration = Duration::from_secs(6);
 pub(crate) const KILL_WITHIN: Duration = Duration::from_secs(5);
 const STOP_WITHIN: Duration = Duration::from_secs(6);
@@ -34,8 +35,17 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed
         let intent = await_done(testbed, &loaded, id).await;
         println!("kill: stages {}", stages(&intent));
         let records = testbed.records(id, &loaded).await;
-        assert_eq!(opened(&records), [intent.incident], "n{id}: there must be one incident: {records:?}");
-        assert!(intents(&records).iter().all(|other| other.incident == intent.incident), "n{id}: {records:?}");
+        assert_eq!(
+            opened(&records),
+            [intent.incident],
+            "n{id}: there must be one incident: {records:?}"
+        );
+        assert!(
+            intents(&records)
+                .iter()
+                .all(|other| other.incident == intent.incident),
+            "n{id}: {records:?}"
+        );
     }
     testbed.verified().await;
     testbed.cluster.heal(&fault).unwrap();
@@ -56,12 +66,23 @@ pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &Testbed
     testbed.end(loaded).await;
 }
 
-/// Other brokers take over the leadership. The broker stays in the cluster, because the controllers can still reach it.
+/// Other brokers take over the leadership. The broker stays in the cluster, because the controllers
+/// can still reach it.
 pub(crate) async fn broker_without_clients_is_replaced(testbed: &Testbed) {
-    let ongoing = OngoingFault::start(testbed, "client-cut", vec![Fault::client_cut(VICTIM)], CUT_WITHIN).await;
+    let ongoing = OngoingFault::start(
+        testbed,
+        "client-cut",
+        vec![Fault::client_cut(VICTIM)],
+        CUT_WITHIN,
+    )
+    .await;
     ongoing.check_unchanged(testbed, BrokerState::Active).await;
     let actions = intents(&testbed.records(1, &ongoing.loaded).await);
-    assert_eq!(actions.len(), 1, "a live broker must not be taken out of the ISR again: {actions:?}");
+    assert_eq!(
+        actions.len(),
+        1,
+        "a live broker must not be taken out of the ISR again: {actions:?}"
+    );
     ongoing.heal(testbed).await;
 }
 
@@ -75,32 +96,62 @@ pub(crate) struct OngoingFault {
 }
 
 impl OngoingFault {
-    /// Simulates a firewall that lets only followers through. The broker looks dead to clients, controllers and Tanist,
-    /// but it is running.
+    /// Simulates a firewall that lets only followers through. The broker looks dead to clients,
+    /// controllers and Tanist, but it is running.
     pub(crate) async fn with_cut_clients(testbed: &Testbed) -> Self {
-        let faults = vec![Fault::client_cut(VICTIM), Fault::at(FaultKind::ControllerCut, VICTIM)];
+        let faults = vec![
+            Fault::client_cut(VICTIM),
+            Fault::at(FaultKind::ControllerCut, VICTIM),
+        ];
         Self::start(testbed, "firewall", faults, KILL_WITHIN).await
     }
 
     /// Injects the faults and waits until Tanist has replaced the leader.
     async fn start(testbed: &Testbed, name: &str, faults: Vec<Fault>, within: Duration) -> Self {
         let loaded = testbed.load_topic(name).await;
-        let (epoch, process) = (testbed.cluster.broker_epoch(VICTIM).unwrap(), testbed.cluster.broker_pid(VICTIM));
-        let at = faults.iter().map(|fault| testbed.cluster.inject(fault).unwrap()).min().unwrap();
+        let (epoch, process) = (
+            testbed.cluster.broker_epoch(VICTIM).unwrap(),
+            testbed.cluster.broker_pid(VICTIM),
+        );
+        let at = faults
+            .iter()
+            .map(|fault| testbed.cluster.inject(fault).unwrap())
+            .min()
+            .unwrap();
         let took = testbed.serves(&loaded, Acks::All, at).await;
         assert!(took < within, "acks=all after {took:?}");
         await_done(testbed, &loaded, 1).await;
-        Self { loaded, faults, at, broker_epoch: epoch, process }
+        Self {
+            loaded,
+            faults,
+            at,
+            broker_epoch: epoch,
+            process,
+        }
     }
 
-    /// Checks that the broker reaches this state in Kafka, and keeps it until a minute after the cut.
+    /// Checks that the broker reaches this state in Kafka, and keeps it until a minute after the
+    /// cut.
     pub(crate) async fn check_unchanged(&self, testbed: &Testbed, wanted: BrokerState) {
-        let is_wanted =
-            |status: &StatusView| status.brokers.iter().any(|broker| broker.id == VICTIM && broker.state == wanted);
-        testbed.await_status(&format!("b1 to be {wanted:?}"), is_wanted).await;
+        let is_wanted = |status: &StatusView| {
+            status
+                .brokers
+                .iter()
+                .any(|broker| broker.id == VICTIM && broker.state == wanted)
+        };
+        testbed
+            .await_status(&format!("b1 to be {wanted:?}"), is_wanted)
+            .await;
         until("a minute to pass", async || {
-            let status = testbed.await_status("a status from the leader", |_| true).await;
-            assert!(is_wanted(&status), "{:?} after the cut: {:?}", self.at.elapsed(), status.brokers);
+            let status = testbed
+                .await_status("a status from the leader", |_| true)
+                .await;
+            assert!(
+                is_wanted(&status),
+                "{:?} after the cut: {:?}",
+                self.at.elapsed(),
+                status.brokers
+            );
             (CUT_FOR <= self.at.elapsed()).then_some(())
         })
         .await;
@@ -112,8 +163,16 @@ impl OngoingFault {
             testbed.cluster.heal(fault).unwrap();
         }
         await_failback(testbed, &self.loaded).await;
-        assert_eq!(testbed.cluster.broker_epoch(VICTIM).unwrap(), self.broker_epoch, "the broker has registered again");
-        assert_eq!(testbed.cluster.broker_pid(VICTIM), self.process, "the broker was restarted");
+        assert_eq!(
+            testbed.cluster.broker_epoch(VICTIM).unwrap(),
+            self.broker_epoch,
+            "the broker has registered again"
+        );
+        assert_eq!(
+            testbed.cluster.broker_pid(VICTIM),
+            self.process,
+            "the broker was restarted"
+        );
         testbed.end(self.loaded).await;
     }
 }
@@ -121,14 +180,24 @@ impl OngoingFault {
 /// Waits until a node has recorded a successful plan about the victim, and returns it.
 async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
     let began = clock::now();
-    let about_victim =
-        |intent: &Intent| matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM);
+    let about_victim = |intent: &Intent| matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM);
     let intent = testbed
-        .await_records(id, loaded, "a successful plan about the victim", |records| {
-            let done =
-                |intent: &Intent| intent.outcome.as_ref().is_some_and(|outcome| outcome.status == OutcomeStatus::Done);
-            intents(records).into_iter().find(|intent| about_victim(intent) && done(intent))
-        })
+        .await_records(
+            id,
+            loaded,
+            "a successful plan about the victim",
+            |records| {
+                let done = |intent: &Intent| {
+                    intent
+                        .outcome
+                        .as_ref()
+                        .is_some_and(|outcome| outcome.status == OutcomeStatus::Done)
+                };
+                intents(records)
+                    .into_iter()
+                    .find(|intent| about_victim(intent) && done(intent))
+            },
+        )
         .await;
     println!(
         "{}: n{id} has recorded {}, decided by {} ({:?})",
@@ -144,13 +213,21 @@ async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
 async fn await_failback(testbed: &Testbed, loaded: &LoadedTopic) {
     testbed.failed_back(loaded).await;
     let records = testbed.records(1, loaded).await;
-    let closed = records
-        .iter()
-        .any(|entry| matches!(entry.record.body, Body::IncidentClosed { resolution: Resolution::FailedBack }));
+    let closed = records.iter().any(|entry| {
+        matches!(
+            entry.record.body,
+            Body::IncidentClosed {
+                resolution: Resolution::FailedBack
+            }
+        )
+    });
     assert!(closed, "no incident was closed by a failback: {records:?}");
 }
 
 fn stages(intent: &Intent) -> String {
     let marks = intent.outcome.iter().flat_map(|outcome| &outcome.timeline);
-    marks.map(|mark| format!("{:?} {} ms", mark.stage, mark.after_us / 1_000)).collect::<Vec<_>>().join(", ")
+    marks
+        .map(|mark| format!("{:?} {} ms", mark.stage, mark.after_us / 1_000))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

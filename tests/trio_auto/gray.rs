@@ -1,4 +1,5 @@
-//! Failures that Kafka does not see. Each case checks that Tanist names the right kind, and no other broker.
+//! Failures that Kafka does not see. Each case checks that Tanist names the right kind, and no
+//! other broker.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -14,13 +15,18 @@ use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_aut
 /// Kafka itself shrinks an ISR after 30 to 45 s.
 const BEFORE_KAFKA: Duration = Duration::from_secs(25);
 
-/// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that it does so steadily after six.
+/// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that
+/// it does so steadily after six.
 pub(crate) const SEEN_TO_GROW: Duration = Duration::from_secs(11);
 pub(crate) const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 
 /// Starts a load on a topic whose leaders are spread, so that Tanist can compare the brokers.
 pub(crate) async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
-    let plan = TopicPlan::spread(name, usize::try_from(PARTITIONS).unwrap(), &testbed.cluster.brokers());
+    let plan = TopicPlan::spread(
+        name,
+        usize::try_from(PARTITIONS).unwrap(),
+        &testbed.cluster.brokers(),
+    );
     testbed.load_topic_as_planned(plan).await
 }
 
@@ -35,7 +41,8 @@ fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
     (fault, at)
 }
 
-/// Also writes as a second producer. The only request of a single one may have reached a follower, which then seems to work.
+/// Also writes as a second producer. The only request of a single one may have reached a follower,
+/// which then seems to work.
 async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, Instant) {
     let (fault, at) = inject(testbed, "replication-freeze b1");
     for _ in 0..2 {
@@ -44,23 +51,39 @@ async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, I
     (fault, at)
 }
 
-/// Checks that all findings of this case are about the victim, and of these kinds. The last kind must be among them.
+/// Checks that all findings of this case are about the victim, and of these kinds. The last kind
+/// must be among them.
 async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind]) {
     let records = testbed.records(1, loaded).await;
     let found = records.iter().filter_map(|entry| match &entry.record.body {
-        Body::IncidentOpened(found) | Body::FailedAgain(found) | Body::IncidentReclassified { to: found, .. } => {
-            Some((found.broker, found.kind))
-        }
+        Body::IncidentOpened(found)
+        | Body::FailedAgain(found)
+        | Body::IncidentReclassified { to: found, .. } => Some((found.broker, found.kind)),
         _ => None,
     });
     let found: Vec<_> = found.collect();
-    assert!(found.iter().all(|(broker, kind)| *broker == VICTIM && kinds.contains(kind)), "{found:?}");
-    assert!(found.iter().any(|(_, kind)| Some(kind) == kinds.last()), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .all(|(broker, kind)| *broker == VICTIM && kinds.contains(kind)),
+        "{found:?}"
+    );
+    assert!(
+        found.iter().any(|(_, kind)| Some(kind) == kinds.last()),
+        "{found:?}"
+    );
     let names_other = |title: &str| {
-        testbed.cluster.brokers().iter().any(|broker| *broker != VICTIM && title.contains(&broker.to_string()))
+        testbed
+            .cluster
+            .brokers()
+            .iter()
+            .any(|broker| *broker != VICTIM && title.contains(&broker.to_string()))
     };
     for entry in &records {
-        assert!(!matches!(&entry.record.body, Body::Alert { alert } if names_other(&alert.title)), "{entry:?}");
+        assert!(
+            !matches!(&entry.record.body, Body::Alert { alert } if names_other(&alert.title)),
+            "{entry:?}"
+        );
     }
 }
 
@@ -69,12 +92,14 @@ async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
     let took = testbed.serves(loaded, Acks::All, at).await;
     assert!(took < BEFORE_KAFKA, "{took:?}");
     testbed
-        .await_records(1, loaded, "the outcome of a plan", |records| intents(records).first()?.outcome.clone())
+        .await_records(1, loaded, "the outcome of a plan", |records| {
+            intents(records).first()?.outcome.clone()
+        })
         .await;
 }
 
-/// Checks that Tanist takes its failback back while the followers are still cut off. These trios try it after a second. Then
-/// heals the fault, and returns the leadership as the ticket says.
+/// Checks that Tanist takes its failback back while the followers are still cut off. These trios
+/// try it after a second. Then heals the fault, and returns the leadership as the ticket says.
 async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
     await_failed_trial(testbed).await;
     testbed.cluster.heal(fault).unwrap();
@@ -82,12 +107,24 @@ async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
 }
 
 async fn await_failed_trial(testbed: &Testbed) {
-    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("has failed its trial"));
-    testbed.await_status("the failed trial", |status| status.alerts.iter().any(is_ticket)).await;
+    let is_ticket = |alert: &Notification| {
+        alert
+            .details
+            .iter()
+            .any(|line| line.contains("has failed its trial"))
+    };
+    testbed
+        .await_status("the failed trial", |status| {
+            status.alerts.iter().any(is_ticket)
+        })
+        .await;
 }
 
 async fn approve(testbed: &Testbed) {
-    until("a plan to approve", async || testbed.trio.approve_pending().await.unwrap().then_some(())).await;
+    until("a plan to approve", async || {
+        testbed.trio.approve_pending().await.unwrap().then_some(())
+    })
+    .await;
 }
 
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
@@ -99,7 +136,8 @@ pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-/// The victim leads nothing and is in sync, so it has the best score. Only Tanist's memory speaks against it.
+/// The victim leads nothing and is in sync, so it has the best score. Only Tanist's memory speaks
+/// against it.
 pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &Testbed) {
     let loaded = spread_load(testbed, "second-fault").await;
     let (cut, at) = cut_off_followers(testbed, &loaded).await;
@@ -111,7 +149,13 @@ pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &Testbed) {
     let took = testbed.serves(&loaded, Acks::All, at).await;
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
     assert!(took < crate::faults::KILL_WITHIN, "{took:?}");
-    assert!(topic.partitions.iter().all(|partition| partition.leader == Some(2)), "{topic:?}");
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .all(|partition| partition.leader == Some(2)),
+        "{topic:?}"
+    );
 
     testbed.cluster.heal(&cut).unwrap();
     testbed.cluster.heal(&kill).unwrap();
@@ -124,7 +168,11 @@ pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbe
     let (fault, at) = inject(testbed, "fetch-freeze b1");
     is_handled(testbed, &loaded, at).await;
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
-    assert_eq!(topic.partitions[0].leader, Some(VICTIM.0), "it can still lead");
+    assert_eq!(
+        topic.partitions[0].leader,
+        Some(VICTIM.0),
+        "it can still lead"
+    );
     has_found(testbed, &loaded, &[FindingKind::SlowFollower]).await;
     testbed.cluster.heal(&fault).unwrap();
     end(testbed, loaded).await;
@@ -157,25 +205,57 @@ pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
 pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
     let loaded = spread_load(testbed, "slow").await;
     let (fault, _) = inject(testbed, "client-delay b1 300ms");
-    let status =
-        testbed.await_status("a ticket", |status| status.alerts.iter().any(|alert| alert.key == "slow-answers")).await;
-    assert!(intents(&testbed.records(1, &loaded).await).is_empty(), "the broker still works");
-    let ticket = status.alerts.iter().find(|alert| alert.key == "slow-answers").unwrap();
-    assert!(ticket.title.starts_with("requests to b1 take"), "{ticket:?}");
-    let command: Vec<&str> = ticket.actions[0].action.command.split(' ').skip(1).collect();
+    let status = testbed
+        .await_status("a ticket", |status| {
+            status
+                .alerts
+                .iter()
+                .any(|alert| alert.key == "slow-answers")
+        })
+        .await;
+    assert!(
+        intents(&testbed.records(1, &loaded).await).is_empty(),
+        "the broker still works"
+    );
+    let ticket = status
+        .alerts
+        .iter()
+        .find(|alert| alert.key == "slow-answers")
+        .unwrap();
+    assert!(
+        ticket.title.starts_with("requests to b1 take"),
+        "{ticket:?}"
+    );
+    let command: Vec<&str> = ticket.actions[0]
+        .action
+        .command
+        .split(' ')
+        .skip(1)
+        .collect();
     testbed.says(&command).await;
     let topic = testbed.cluster.topic("slow").await.unwrap();
-    assert!(topic.partitions.iter().all(|partition| partition.leader != Some(VICTIM.0)), "{topic:?}");
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .all(|partition| partition.leader != Some(VICTIM.0)),
+        "{topic:?}"
+    );
     testbed.cluster.heal(&fault).unwrap();
     testbed.says(&["promote", "b1"]).await;
     end(testbed, loaded).await;
 }
 
-/// Returns the options of a trio whose `isolate.command` notes the broker in a file, and fails if that file has two lines.
+/// Returns the options of a trio whose `isolate.command` notes the broker in a file, and fails if
+/// that file has two lines.
 pub(crate) fn with_isolation(cluster: &Cluster) -> TrioOptions {
-    let script = "echo {broker} >>$0; test $(wc -l <$0) != 2 || { echo no route to host >&2; exit 255; }";
+    let script =
+        "echo {broker} >>$0; test $(wc -l <$0) != 2 || { echo no route to host >&2; exit 255; }";
     let file = cluster.folder().join("isolated");
-    mode_auto().with_setting("isolate.command", &format!("{:?}", ["sh", "-c", script, file.to_str().unwrap()]))
+    mode_auto().with_setting(
+        "isolate.command",
+        &format!("{:?}", ["sh", "-c", script, file.to_str().unwrap()]),
+    )
 }
 
 pub(crate) fn isolated(testbed: &Testbed) -> String {
@@ -187,9 +267,17 @@ pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
     tokio::time::sleep(SEEN_TO_GROW).await;
     let (fault, at) = inject(testbed, "disk-freeze b1");
     is_handled(testbed, &loaded, at).await;
-    until("the isolation", async || (isolated(testbed) == "1\n").then_some(())).await;
+    until("the isolation", async || {
+        (isolated(testbed) == "1\n").then_some(())
+    })
+    .await;
     println!("disk: isolated after {:?}", at.elapsed());
-    has_found(testbed, &loaded, &[FindingKind::MetadataLagging, FindingKind::DiskStalled]).await;
+    has_found(
+        testbed,
+        &loaded,
+        &[FindingKind::MetadataLagging, FindingKind::DiskStalled],
+    )
+    .await;
     testbed.cluster.heal(&fault).unwrap();
     end(testbed, loaded).await;
 }
@@ -198,7 +286,11 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
     let file = testbed.cluster.folder().join("isolated");
     fs::write(file, "earlier\n").unwrap();
     let refusal = async |broker: &str, exit_code| {
-        let output = testbed.trio.run_command(1, &["isolate", broker]).await.unwrap();
+        let output = testbed
+            .trio
+            .run_command(1, &["isolate", broker])
+            .await
+            .unwrap();
         assert_eq!(output.exit_code, exit_code, "{}", output.stdout);
         output.stdout + &output.stderr
     };
@@ -214,11 +306,26 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
 
     testbed.cluster.inject(&fault).unwrap();
     let has_failed = |text: &str| text.contains("isolate.command has failed for b1");
-    testbed.await_status("the alert about the command", |status| has_failed(&format!("{:?}", status.alerts))).await;
+    testbed
+        .await_status("the alert about the command", |status| {
+            has_failed(&format!("{:?}", status.alerts))
+        })
+        .await;
     assert_eq!(isolated(testbed), "earlier\n1\n");
     testbed.says(&["isolate", "b1"]).await;
-    until("the second attempt", async || (isolated(testbed) == "earlier\n1\n1\n").then_some(())).await;
-    print!("{}", testbed.trio.run_command(1, &["why", "b1", "--details"]).await.unwrap().stdout);
+    until("the second attempt", async || {
+        (isolated(testbed) == "earlier\n1\n1\n").then_some(())
+    })
+    .await;
+    print!(
+        "{}",
+        testbed
+            .trio
+            .run_command(1, &["why", "b1", "--details"])
+            .await
+            .unwrap()
+            .stdout
+    );
     testbed.cluster.heal(&fault).unwrap();
     end(testbed, loaded).await;
 }

@@ -1,6 +1,8 @@
-//! Hard times that are no failure. Tanist must move nothing, ask for no approval, and never run its `isolate.command`.
+//! Hard times that are no failure. Tanist must move nothing, ask for no approval, and never run its
+//! `isolate.command`.
 //!
-//! Nothing happens in these cases, so they cannot wait for a condition. Each lasts longer than Tanist needs to act.
+//! Nothing happens in these cases, so they cannot wait for a condition. Each lasts longer than
+//! Tanist needs to act.
 
 use std::time::Duration;
 
@@ -20,7 +22,8 @@ use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, until};
 /// Several times as long as the slowest finding takes, and as `isolate.after`.
 const LASTS: Duration = Duration::from_secs(40);
 
-/// Starts a load, and waits until the nodes know its traffic. Only then can they find every kind of gray failure.
+/// Starts a load, and waits until the nodes know its traffic. Only then can they find every kind of
+/// gray failure.
 async fn known_load(testbed: &Testbed, name: &str) -> LoadedTopic {
     let loaded = spread_load(testbed, name).await;
     sleep(SEEN_AS_STEADY).await;
@@ -28,12 +31,22 @@ async fn known_load(testbed: &Testbed, name: &str) -> LoadedTopic {
 }
 
 async fn nothing_was_done(testbed: &Testbed, loaded: LoadedTopic) {
-    testbed.cluster.await_in_sync(&loaded.topic.name, PATIENCE).await.unwrap();
+    testbed
+        .cluster
+        .await_in_sync(&loaded.topic.name, PATIENCE)
+        .await
+        .unwrap();
     testbed.await_calm().await;
     for entry in testbed.records(1, &loaded).await {
-        let Body::Decided(decision) = &entry.record.body else { continue };
+        let Body::Decided(decision) = &entry.record.body else {
+            continue;
+        };
         let does_nothing = matches!(decision.verdict, DecidedAction::DoNothing(_));
-        assert!(does_nothing, "record {}: {:?} after {:?}", entry.index, decision.verdict, decision.finding);
+        assert!(
+            does_nothing,
+            "record {}: {:?} after {:?}",
+            entry.index, decision.verdict, decision.finding
+        );
     }
     assert_eq!(isolated(testbed), "");
     testbed.end(loaded).await;
@@ -44,25 +57,41 @@ async fn flood(testbed: &Testbed, plan: &TopicPlan) -> JoinSet<()> {
     testbed.cluster.create_topic(plan).await.unwrap();
     let mut producers = JoinSet::new();
     for (partition, replicas) in (0..).zip(&plan.replicas) {
-        let leader = testbed.cluster.direct_broker_address(replicas[0], Listener::Clients).unwrap();
-        producers.spawn(RawProducer::FLOOD.run(leader, TopicPartition::new(plan.name.clone(), partition)));
+        let leader = testbed
+            .cluster
+            .direct_broker_address(replicas[0], Listener::Clients)
+            .unwrap();
+        producers.spawn(
+            RawProducer::FLOOD.run(leader, TopicPartition::new(plan.name.clone(), partition)),
+        );
     }
     producers
 }
 
 pub(crate) async fn producers_stop(testbed: &Testbed) {
     let mut loaded = known_load(testbed, "producers-stop").await;
-    tokio::task::spawn_blocking(|| loaded.load.stop()).await.unwrap().unwrap();
+    tokio::task::spawn_blocking(|| loaded.load.stop())
+        .await
+        .unwrap()
+        .unwrap();
     sleep(LASTS).await;
     loaded.load = testbed.load(&loaded.topic);
-    until("the load to start", async || (100 < loaded.load.acknowledged_count()).then_some(())).await;
+    until("the load to start", async || {
+        (100 < loaded.load.acknowledged_count()).then_some(())
+    })
+    .await;
     nothing_was_done(testbed, loaded).await;
 }
 
-/// The broker serves its clients and is in every ISR. A short pause makes it miss metadata records, as a hung one would.
+/// The broker serves its clients and is in every ISR. A short pause makes it miss metadata records,
+/// as a hung one would.
 pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
     let loaded = known_load(testbed, "only-tanist").await;
-    let cuts = NODE_IDS.map(|node| format!("client-freeze b3 from tanist{node}").parse::<Fault>().unwrap());
+    let cuts = NODE_IDS.map(|node| {
+        format!("client-freeze b3 from tanist{node}")
+            .parse::<Fault>()
+            .unwrap()
+    });
     for cut in &cuts {
         testbed.cluster.inject(cut).unwrap();
     }
@@ -84,7 +113,10 @@ pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
 pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
     let loaded = known_load(testbed, "saturated").await;
     let brokers = testbed.cluster.brokers();
-    for plan in [TopicPlan::led_by("flood-one", VICTIM, 48, &brokers), TopicPlan::spread("flood-all", 48, &brokers)] {
+    for plan in [
+        TopicPlan::led_by("flood-one", VICTIM, 48, &brokers),
+        TopicPlan::spread("flood-all", 48, &brokers),
+    ] {
         loaded.load.reset_stats();
         let producers = flood(testbed, &plan).await;
         sleep(LASTS).await;
@@ -95,19 +127,29 @@ pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
     nothing_was_done(testbed, loaded).await;
 }
 
-/// Another tool moves a replica and the leader of every partition of a large topic at once, without a throttle.
+/// Another tool moves a replica and the leader of every partition of a large topic at once, without
+/// a throttle.
 pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
     let mut plan = TopicPlan::spread("moved", 48, &testbed.cluster.brokers());
-    plan.replicas.iter_mut().for_each(|replicas| replicas.truncate(2));
+    plan.replicas
+        .iter_mut()
+        .for_each(|replicas| replicas.truncate(2));
     let loaded = spread_load(testbed, "reassigned").await;
     let producers = flood(testbed, &plan).await;
     sleep(SEEN_AS_STEADY).await;
     drop(producers);
-    let mut topic = testbed.cluster.await_in_sync(&plan.name, PATIENCE).await.unwrap();
+    let mut topic = testbed
+        .cluster
+        .await_in_sync(&plan.name, PATIENCE)
+        .await
+        .unwrap();
     let moved_load = testbed.load(&topic);
     let (admin, began) = (testbed.cluster.admin_client().await.unwrap(), clock::now());
     while began.elapsed() < LASTS {
-        let replicas = topic.partitions.iter_mut().flat_map(|partition| &mut partition.replicas);
+        let replicas = topic
+            .partitions
+            .iter_mut()
+            .flat_map(|partition| &mut partition.replicas);
         replicas.for_each(|broker| *broker = *broker % 3 + 1);
         admin.assign_replicas(&topic).await.unwrap();
         until("the end of the reassignment", async || {
@@ -119,18 +161,30 @@ pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
                 .then_some(())
         })
         .await;
-        println!("reassigned: all partitions have moved after {:?}", began.elapsed());
+        println!(
+            "reassigned: all partitions have moved after {:?}",
+            began.elapsed()
+        );
     }
-    tokio::task::spawn_blocking(|| moved_load.stop()).await.unwrap().unwrap();
+    tokio::task::spawn_blocking(|| moved_load.stop())
+        .await
+        .unwrap()
+        .unwrap();
     testbed.cluster.delete_topic(&plan.name).await.unwrap();
     nothing_was_done(testbed, loaded).await;
 }
 
-/// All nodes get the CPU only now and then, as in a container with a low limit. The longest stop exceeds `isolate.after`.
+/// All nodes get the CPU only now and then, as in a container with a low limit. The longest stop
+/// exceeds `isolate.after`.
 pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
     let loaded = known_load(testbed, "starved").await;
     let signal = |signal| NODE_IDS.map(|node| testbed.trio.signal(node, signal).unwrap());
-    for (stop_ms, run_ms, times) in [(300, 30, 40), (900, 100, 15), (3_500, 300, 4), (12_000, 3_000, 2)] {
+    for (stop_ms, run_ms, times) in [
+        (300, 30, 40),
+        (900, 100, 15),
+        (3_500, 300, 4),
+        (12_000, 3_000, 2),
+    ] {
         for _ in 0..times {
             signal(Signal::SIGSTOP);
             sleep(Duration::from_millis(stop_ms)).await;
@@ -141,7 +195,8 @@ pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
     nothing_was_done(testbed, loaded).await;
 }
 
-/// Each broker pauses twice for 2 s, as for a long garbage collection. The case `isolate` has a pause that costs the leadership.
+/// Each broker pauses twice for 2 s, as for a long garbage collection. The case `isolate` has a
+/// pause that costs the leadership.
 pub(crate) async fn brokers_pause(testbed: &Testbed) {
     let loaded = known_load(testbed, "pauses").await;
     for broker in [1, 1, 2, 3, 2, 3].map(BrokerId) {
@@ -162,7 +217,11 @@ pub(crate) async fn brokers_are_restarted(testbed: &Testbed) {
         testbed.cluster.await_exit(broker).await.unwrap();
         testbed.cluster.heal(&fault).unwrap();
         testbed.cluster.await_ready(broker).await.unwrap();
-        testbed.cluster.await_in_sync(&loaded.topic.name, PATIENCE).await.unwrap();
+        testbed
+            .cluster
+            .await_in_sync(&loaded.topic.name, PATIENCE)
+            .await
+            .unwrap();
     }
     nothing_was_done(testbed, loaded).await;
 }

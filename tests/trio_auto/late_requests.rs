@@ -1,6 +1,7 @@
 //! A failover must cost no replica, even if a broker could pass its request on late.
 //!
-//! Tanist adds lost replicas again, so it is not enough that all are there in the end. The cases watch them all the time.
+//! Tanist adds lost replicas again, so it is not enough that all are there in the end. The cases
+//! watch them all the time.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -25,7 +26,8 @@ const SHORT: Duration = Duration::from_secs(5);
 const UNTIL_FENCED: Duration = Duration::from_secs(13);
 const LONG: Duration = Duration::from_secs(70);
 
-/// The read-back waits a second for the broker that is cut off. Waiting for its answer to the request would take 7 s.
+/// The read-back waits a second for the broker that is cut off. Waiting for its answer to the
+/// request would take 7 s.
 const DELAY_MAX: Duration = Duration::from_secs(4);
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,7 +39,13 @@ pub(crate) async fn cut_off_broker_costs_no_replica(testbed: &Testbed) {
 pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &Testbed) {
     for cut_for in [SHORT, UNTIL_FENCED, LONG] {
         for (round, cut_off) in (1..=ROUNDS).zip([BrokerId(2), BrokerId(3)].into_iter().cycle()) {
-            kill_during_cut(testbed, &format!("late-{}s-{round}", cut_for.as_secs()), cut_off, cut_for).await;
+            kill_during_cut(
+                testbed,
+                &format!("late-{}s-{round}", cut_for.as_secs()),
+                cut_off,
+                cut_for,
+            )
+            .await;
         }
     }
 }
@@ -49,8 +57,8 @@ pub(crate) async fn broker_that_freezes_with_the_request_costs_no_replica(testbe
     }
 }
 
-/// Restarts the nodes, so that each round begins like the first. After three pauses, they would not call a broker healthy for ten
-/// minutes.
+/// Restarts the nodes, so that each round begins like the first. After three pauses, they would not
+/// call a broker healthy for ten minutes.
 async fn forget_pauses(testbed: &Testbed) {
     for node in NODE_IDS {
         testbed.trio.kill_node(node).unwrap();
@@ -59,10 +67,14 @@ async fn forget_pauses(testbed: &Testbed) {
     testbed.await_calm().await;
 }
 
-/// Kills the leader of all partitions at the moment at which another broker is cut off from the controllers.
+/// Kills the leader of all partitions at the moment at which another broker is cut off from the
+/// controllers.
 async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_for: Duration) {
     let loaded = testbed.load_topic(name).await;
-    let (cut, kill) = (Fault::at(FaultKind::ControllerCut, cut_off), Fault::kill(VICTIM));
+    let (cut, kill) = (
+        Fault::at(FaultKind::ControllerCut, cut_off),
+        Fault::kill(VICTIM),
+    );
     keeps_replicas(testbed, async {
         let began = testbed.cluster.inject(&cut).unwrap();
         testbed.cluster.inject(&kill).unwrap();
@@ -74,34 +86,61 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
     .await;
     let failovers = intents(&testbed.records(1, &loaded).await);
     let first = failovers.first().expect("Tanist has made a plan");
-    assert!(matches!(first.plan.steps[0].action, Action::RemoveFromIsr { .. }), "{first:?}");
+    assert!(
+        matches!(first.plan.steps[0].action, Action::RemoveFromIsr { .. }),
+        "{first:?}"
+    );
     let outcome = first.outcome.as_ref().unwrap();
-    assert!(matches!(outcome.steps[0].status, StepStatus::Done { .. }), "{outcome:?}");
+    assert!(
+        matches!(outcome.steps[0].status, StepStatus::Done { .. }),
+        "{outcome:?}"
+    );
     let took = outcome.verified_after().expect("the failover was verified");
-    assert!(took < DELAY_MAX, "{cut_off} has delayed the failover: {took:?}");
+    assert!(
+        took < DELAY_MAX,
+        "{cut_off} has delayed the failover: {took:?}"
+    );
     assert_no_repair(testbed, &loaded).await;
     println!("{name}: all replicas kept, failover verified after {took:?}");
     testbed.end(loaded).await;
 }
 
-/// Freezes a broker after it has passed Tanist's checks, and before it reads the request. It passes the request on when Kafka
-/// has taken it out of the ISRs, so Kafka begins to remove the replicas of the victim.
+/// Freezes a broker after it has passed Tanist's checks, and before it reads the request. It passes
+/// the request on when Kafka has taken it out of the ISRs, so Kafka begins to remove the replicas
+/// of the victim.
 async fn freeze_with_request(testbed: &Testbed, name: &str) {
     let loaded = testbed.load_topic(name).await;
-    let hold = |holds| NODE_IDS.map(|node| testbed.cluster.hold_reassignments(NodeId(node.into()), holds));
+    let hold = |holds| {
+        NODE_IDS.map(|node| {
+            testbed
+                .cluster
+                .hold_reassignments(NodeId(node.into()), holds)
+        })
+    };
     keeps_replicas(testbed, async {
         hold(true);
         let kill = Fault::kill(VICTIM);
         testbed.cluster.inject(&kill).unwrap();
-        let holder = until("the request to be on its way", async || testbed.cluster.held_reassignment()).await;
+        let holder = until("the request to be on its way", async || {
+            testbed.cluster.held_reassignment()
+        })
+        .await;
         let stop = Fault::stop(holder);
         let began = testbed.cluster.inject(&stop).unwrap();
         hold(false);
         let names_holder = |status: &StatusView| {
-            let mut open = status.incidents.iter().flat_map(|incident| &incident.open_requests);
+            let mut open = status
+                .incidents
+                .iter()
+                .flat_map(|incident| &incident.open_requests);
             open.any(|request| request.held_by.contains(&holder))
         };
-        testbed.await_status("status to name the broker that holds the request", names_holder).await;
+        testbed
+            .await_status(
+                "status to name the broker that holds the request",
+                names_holder,
+            )
+            .await;
         tokio::time::sleep_until((began + UNTIL_FENCED).into()).await;
         testbed.cluster.heal(&stop).unwrap();
         await_late_answer(testbed, &loaded).await;
@@ -113,27 +152,44 @@ async fn freeze_with_request(testbed: &Testbed, name: &str) {
     testbed.end(loaded).await;
 }
 
-/// The metadata cannot always be read during the faults. A loss at such a time would still need a change.
+/// The metadata cannot always be read during the faults. A loss at such a time would still need a
+/// change.
 async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
     let records = testbed.records(1, loaded).await;
-    let repair = records.iter().find(|entry| matches!(entry.record.body, Body::Change(_)));
-    assert!(repair.is_none(), "Tanist had to repair something: {repair:?}");
+    let repair = records
+        .iter()
+        .find(|entry| matches!(entry.record.body, Body::Change(_)));
+    assert!(
+        repair.is_none(),
+        "Tanist had to repair something: {repair:?}"
+    );
 }
 
-/// Only the node that has sent the request gets its answer, so this also fails if Tanist's leader changes.
+/// Only the node that has sent the request gets its answer, so this also fails if Tanist's leader
+/// changes.
 async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
     let has_ended = |records: &[AuditEntry]| {
-        records.iter().any(|entry| matches!(entry.record.body, Body::RequestEnded { .. })).then_some(())
+        records
+            .iter()
+            .any(|entry| matches!(entry.record.body, Body::RequestEnded { .. }))
+            .then_some(())
     };
-    testbed.await_records(1, loaded, "the end of the request", has_ended).await;
+    testbed
+        .await_records(1, loaded, "the end of the request", has_ended)
+        .await;
 }
 
-/// Plays faults, which must all end, and waits until everything is as before. Panics as soon as a partition lacks a replica.
+/// Plays faults, which must all end, and waits until everything is as before. Panics as soon as a
+/// partition lacks a replica.
 async fn keeps_replicas(testbed: &Testbed, faults: impl Future<Output = ()>) {
     let before = replicas(&testbed.cluster.topics().await.unwrap());
     let recovery = async {
         faults.await;
-        testbed.cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
+        testbed
+            .cluster
+            .await_all_brokers_listed(PATIENCE)
+            .await
+            .unwrap();
         await_replicas(testbed, &before).await;
         testbed.await_calm().await;
     };
@@ -147,10 +203,18 @@ async fn watch_replicas(testbed: &Testbed, before: &Replicas) -> Infallible {
     let began = clock::now();
     loop {
         let now = replicas(&testbed.cluster.topics().await.unwrap_or_default());
-        let has_lost =
-            |(id, list): &(&(String, i32), &Vec<i32>)| before.get(*id).is_some_and(|before| list.len() < before.len());
+        let has_lost = |(id, list): &(&(String, i32), &Vec<i32>)| {
+            before
+                .get(*id)
+                .is_some_and(|before| list.len() < before.len())
+        };
         let lost: Vec<_> = now.iter().filter(has_lost).collect();
-        assert!(lost.is_empty(), "{} partitions have lost a replica after {:?}: {lost:?}", lost.len(), began.elapsed());
+        assert!(
+            lost.is_empty(),
+            "{} partitions have lost a replica after {:?}: {lost:?}",
+            lost.len(),
+            began.elapsed()
+        );
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }

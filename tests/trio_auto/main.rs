@@ -1,10 +1,10 @@
-//! Three real Tanist nodes in mode `auto` next to a real Kafka cluster. The cases check how Tanist handles each
-//! failure, what it leaves alone, and that no record with acks=all is lost.
+//! Three real Tanist nodes in mode `auto` next to a real Kafka cluster. The cases check how Tanist
+//! handles each failure, what it leaves alone, and that no record with acks=all is lost.
 //!
-//! Most cases share a cluster with three brokers. If a case fails, the next one still runs. While the cases with six
-//! brokers run on a second cluster, a broker of the first one stays behind a firewall for a minute.
-//! `TANIST_CASES=kill,stop` runs only these cases. Time limits are long, because the machine may be busy. The output
-//! shows the measured times.
+//! Most cases share a cluster with three brokers. If a case fails, the next one still runs. While
+//! the cases with six brokers run on a second cluster, a broker of the first one stays behind a
+//! firewall for a minute. `TANIST_CASES=kill,stop` runs only these cases. Time limits are long,
+//! because the machine may be busy. The output shows the measured times.
 #![cfg(test)]
 
 #[path = "../common/alone.rs"]
@@ -48,7 +48,8 @@ macro_rules! cases {
     };
 }
 
-/// For three brokers. Gray failures come first, because Tanist does not look for them in the minute after a restart.
+/// For three brokers. Gray failures come first, because Tanist does not look for them in the minute
+/// after a restart.
 const FULL: Cases = cases! {
     "cut-off" => gray::leader_without_followers_is_replaced,
     "slow-follower" => gray::follower_that_does_not_copy_leaves_the_isrs,
@@ -92,7 +93,8 @@ const FREEZABLE_DISKS: Cases = cases! {
     "isolate" => gray::only_a_long_hang_is_isolated,
 };
 
-/// For a trio with an `isolate.command`. Restarts come last, because Tanist judges no broker by its traffic just after one.
+/// For a trio with an `isolate.command`. Restarts come last, because Tanist judges no broker by its
+/// traffic just after one.
 const HARMLESS: Cases = cases! {
     "producers-stop" => harmless::producers_stop,
     "only-tanist" => harmless::only_tanist_cannot_reach_a_broker,
@@ -114,7 +116,11 @@ const FORECASTS: Cases = cases! {
 async fn attempt<T>(testbed: &Testbed, name: &str, case: impl Future<Output = T>) -> Option<T> {
     let began = clock::now();
     let ended = AssertUnwindSafe(case).catch_unwind().await;
-    println!("{name}: {} after {:?}", if ended.is_ok() { "ok" } else { "FAILED" }, began.elapsed());
+    println!(
+        "{name}: {} after {:?}",
+        if ended.is_ok() { "ok" } else { "FAILED" },
+        began.elapsed()
+    );
     if ended.is_err() {
         testbed.print_diagnosis().await;
     }
@@ -136,13 +142,20 @@ async fn play(testbed: &Testbed, cases: Cases) -> Vec<&'static str> {
     failed
 }
 
-async fn play_with(cluster: &Arc<Cluster>, options: TrioOptions, cases: Cases, name: &str) -> Vec<&'static str> {
+async fn play_with(
+    cluster: &Arc<Cluster>,
+    options: TrioOptions,
+    cases: Cases,
+    name: &str,
+) -> Vec<&'static str> {
     if !cases.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
     }
     let testbed = Testbed::start(cluster, options).await;
     let failed = play(&testbed, cases).await;
-    testbed.keep_history(&format!("history-{name}.ndjson")).await;
+    testbed
+        .keep_history(&format!("history-{name}.ndjson"))
+        .await;
     failed
 }
 
@@ -150,17 +163,32 @@ async fn play_two_disks() -> Vec<&'static str> {
     if !TWO_DISKS.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
     }
-    let cluster = testbed::cluster(ClusterOptions { log_directories: 2, ..ClusterOptions::default() }).await;
+    let cluster = testbed::cluster(ClusterOptions {
+        log_directories: 2,
+        ..ClusterOptions::default()
+    })
+    .await;
     play_with(&cluster, mode_auto(), TWO_DISKS, "two-disks").await
 }
 
-/// Returns a cluster whose disks can hang. Returns `None` if none of the cases is selected, or this machine cannot run them.
+/// Returns a cluster whose disks can hang. Returns `None` if none of the cases is selected, or this
+/// machine cannot run them.
 async fn freezable_cluster(brokers: i32, cases: Cases) -> Option<Arc<Cluster>> {
-    let names: Vec<&str> = cases.iter().map(|(name, _)| *name).filter(|name| wanted(name)).collect();
+    let names: Vec<&str> = cases
+        .iter()
+        .map(|(name, _)| *name)
+        .filter(|name| wanted(name))
+        .collect();
     if names.is_empty() {
         return None;
     }
-    match Cluster::start(ClusterOptions { brokers, disk: DiskKind::Freezable, ..ClusterOptions::default() }).await {
+    match Cluster::start(ClusterOptions {
+        brokers,
+        disk: DiskKind::Freezable,
+        ..ClusterOptions::default()
+    })
+    .await
+    {
         Err(LabError::Skipped(reason)) => {
             skip::skip(&names.join(", "), &reason);
             None
@@ -170,13 +198,24 @@ async fn freezable_cluster(brokers: i32, cases: Cases) -> Option<Arc<Cluster>> {
 }
 
 async fn play_forecasts() -> Vec<&'static str> {
-    let Some(cluster) = freezable_cluster(6, FORECASTS).await else { return Vec::new() };
-    play_with(&cluster, mode_auto().with_setting("act.failback_after", "\"1h\""), FORECASTS, "forecasts").await
+    let Some(cluster) = freezable_cluster(6, FORECASTS).await else {
+        return Vec::new();
+    };
+    play_with(
+        &cluster,
+        mode_auto().with_setting("act.failback_after", "\"1h\""),
+        FORECASTS,
+        "forecasts",
+    )
+    .await
 }
 
 async fn play_freezable_disks() -> Vec<&'static str> {
-    let Some(cluster) = freezable_cluster(3, FREEZABLE_DISKS).await else { return Vec::new() };
-    // Each case has a trio of its own, because a broker that has hung three times does not lead again for ten minutes.
+    let Some(cluster) = freezable_cluster(3, FREEZABLE_DISKS).await else {
+        return Vec::new();
+    };
+    // Each case has a trio of its own, because a broker that has hung three times does not lead
+    // again for ten minutes.
     let mut failed = Vec::new();
     for case in FREEZABLE_DISKS.chunks(1) {
         failed.extend(play_with(&cluster, gray::with_isolation(&cluster), case, case[0].0).await);
@@ -189,14 +228,24 @@ async fn play_harmless() -> Vec<&'static str> {
         return Vec::new();
     }
     let cluster = testbed::cluster(ClusterOptions::default()).await;
-    play_with(&cluster, gray::with_isolation(&cluster), HARMLESS, "harmless").await
+    play_with(
+        &cluster,
+        gray::with_isolation(&cluster),
+        HARMLESS,
+        "harmless",
+    )
+    .await
 }
 
 async fn play_racks() -> Vec<&'static str> {
     if !RACKS.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
     }
-    let six = testbed::cluster(ClusterOptions { brokers: 6, ..ClusterOptions::default() }).await;
+    let six = testbed::cluster(ClusterOptions {
+        brokers: 6,
+        ..ClusterOptions::default()
+    })
+    .await;
     play_with(&six, slow_copies(), RACKS, "racks").await
 }
 
@@ -213,11 +262,19 @@ async fn trio_handles_failures_without_losing_records() {
 
     // The broker stays behind the firewall while the cases with six brokers run.
     let name = "firewall";
-    let ongoing =
-        if wanted(name) { attempt(&testbed, name, OngoingFault::with_cut_clients(&testbed)).await } else { None };
+    let ongoing = if wanted(name) {
+        attempt(&testbed, name, OngoingFault::with_cut_clients(&testbed)).await
+    } else {
+        None
+    };
     let unchanged = async {
         let ongoing = ongoing?;
-        attempt(&testbed, name, ongoing.check_unchanged(&testbed, BrokerState::Fenced)).await?;
+        attempt(
+            &testbed,
+            name,
+            ongoing.check_unchanged(&testbed, BrokerState::Fenced),
+        )
+        .await?;
         Some(ongoing)
     };
     let (ongoing, failed_with_six) = tokio::join!(unchanged, play_racks());
@@ -234,10 +291,19 @@ async fn trio_handles_failures_without_losing_records() {
     assert!(failed.is_empty(), "failed: {failed:?}");
 }
 
-/// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all with the feature `soak`.
+/// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all
+/// with the feature `soak`.
 #[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
 fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 7] = ["cut-off", "kill", "terminate", "demote", "many", "late", "two-dead"];
+    const QUICK: [&str; 7] = [
+        "cut-off",
+        "kill",
+        "terminate",
+        "demote",
+        "many",
+        "late",
+        "two-dead",
+    ];
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

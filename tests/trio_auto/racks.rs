@@ -1,4 +1,5 @@
-//! Cases with six brokers in three racks: how many may fail at once before Tanist leaves the decision to a person.
+//! Cases with six brokers in three racks: how many may fail at once before Tanist leaves the
+//! decision to a person.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,14 @@ use crate::testbed::{LoadedTopic, PARTITIONS, PATIENCE, Testbed, VICTIM, intents
 const SPARE: [BrokerId; 3] = [VICTIM, BrokerId(3), BrokerId(5)];
 
 async fn load_topic(testbed: &Testbed, name: &str) -> LoadedTopic {
-    testbed.load_topic_as_planned(TopicPlan::led_by(name, VICTIM, usize::try_from(PARTITIONS).unwrap(), &SPARE)).await
+    testbed
+        .load_topic_as_planned(TopicPlan::led_by(
+            name,
+            VICTIM,
+            usize::try_from(PARTITIONS).unwrap(),
+            &SPARE,
+        ))
+        .await
 }
 
 async fn heal(testbed: &Testbed, fault: &Fault, brokers: [BrokerId; 2]) {
@@ -27,22 +35,37 @@ async fn heal(testbed: &Testbed, fault: &Fault, brokers: [BrokerId; 2]) {
 
 pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbed) {
     let loaded = load_topic(testbed, "two-racks").await;
-    let status = testbed.await_status("a status from the leader", |_| true).await;
-    let racks: BTreeSet<Rack> = status.brokers.iter().filter_map(|broker| broker.rack.clone()).collect();
-    assert_eq!((status.brokers.len(), racks.len()), (6, 3), "{:?}", status.brokers);
+    let status = testbed
+        .await_status("a status from the leader", |_| true)
+        .await;
+    let racks: BTreeSet<Rack> = status
+        .brokers
+        .iter()
+        .filter_map(|broker| broker.rack.clone())
+        .collect();
+    assert_eq!(
+        (status.brokers.len(), racks.len()),
+        (6, 3),
+        "{:?}",
+        status.brokers
+    );
     let second_cluster = tokio::spawn(Cluster::start(ClusterOptions {
         brokers: 1,
         kraft_mode: KraftMode::Combined,
         ..ClusterOptions::default()
     }));
 
-    // Pause Tanist until it has seen both failures. Otherwise it would rightly handle the first one.
+    // Pause Tanist until it has seen both failures. Otherwise it would rightly handle the first
+    // one.
     testbed.says(&["pause", "--reason", "both at once"]).await;
     let fault: Fault = "kill b1,b2".parse().unwrap();
     let at = testbed.cluster.inject(&fault).unwrap();
     testbed
         .await_status("all nodes to see both failures", |status| {
-            let dead = status.brokers.iter().filter(|broker| broker.id == VICTIM || broker.id == BrokerId(2));
+            let dead = status
+                .brokers
+                .iter()
+                .filter(|broker| broker.id == VICTIM || broker.id == BrokerId(2));
             dead.clone().count() == 2
                 && dead
                     .flat_map(|broker| broker.observations.values())
@@ -53,17 +76,26 @@ pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbe
     testbed.says(&["resume"]).await;
     let took = testbed.serves(&loaded, Acks::All, at).await;
     println!("two-racks: seen after {seen_after:?}");
-    assert!(seen_after < BEFORE_KAFKA, "Tanist must see the failures before Kafka acts: {seen_after:?}");
+    assert!(
+        seen_after < BEFORE_KAFKA,
+        "Tanist must see the failures before Kafka acts: {seen_after:?}"
+    );
     assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
     let is_about_both = |alert: &Notification| alert.title.contains("b1 and b2 are down");
-    testbed.await_status("an alert", |status| status.alerts.iter().any(is_about_both)).await;
+    testbed
+        .await_status("an alert", |status| status.alerts.iter().any(is_about_both))
+        .await;
     let records = testbed.records(1, &loaded).await;
     assert!(intents(&records).is_empty(), "{records:#?}");
     assert!(!opened(&records).is_empty(), "{records:#?}");
 
     second_cluster_is_independent(testbed, second_cluster.await.unwrap().unwrap()).await;
     heal(testbed, &fault, [VICTIM, BrokerId(2)]).await;
-    testbed.cluster.await_in_sync(&loaded.topic.name, PATIENCE).await.unwrap();
+    testbed
+        .cluster
+        .await_in_sync(&loaded.topic.name, PATIENCE)
+        .await
+        .unwrap();
     testbed.await_calm().await;
     testbed.end(loaded).await;
 }
@@ -73,10 +105,16 @@ async fn second_cluster_is_independent(testbed: &Testbed, other: Cluster) {
     assert_ne!(other.cluster_id(), testbed.cluster.cluster_id());
     other.await_ready(VICTIM).await.unwrap();
     assert!(testbed.cluster.broker_pid(VICTIM).is_none() && other.broker_pid(VICTIM).is_some());
-    let topic = other.create_topic(&TopicPlan::led_by("beside", VICTIM, 1, &[VICTIM])).await.unwrap();
+    let topic = other
+        .create_topic(&TopicPlan::led_by("beside", VICTIM, 1, &[VICTIM]))
+        .await
+        .unwrap();
     assert_eq!(topic.partitions[0].leader, Some(VICTIM.0));
     let same_name = testbed.cluster.topic("beside").await;
-    assert!(!same_name.is_ok_and(|other_topic| other_topic.id == topic.id), "the clusters must not share topics");
+    assert!(
+        !same_name.is_ok_and(|other_topic| other_topic.id == topic.id),
+        "the clusters must not share topics"
+    );
 }
 
 pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
@@ -85,11 +123,26 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
     let began = clock::now();
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
-    assert!(took < KILL_WITHIN, "two dead brokers in one rack are within the blast radius: {took:?}");
+    assert!(
+        took < KILL_WITHIN,
+        "two dead brokers in one rack are within the blast radius: {took:?}"
+    );
     let plans = intents(&testbed.records(1, &loaded).await);
-    let replaced: Vec<Vec<BrokerId>> =
-        plans.iter().map(|intent| intent.plan.failed_brokers().map(|(broker, _)| broker).collect()).collect();
-    assert_eq!(replaced, [[VICTIM, BrokerId(4)]], "one plan must replace both");
+    let replaced: Vec<Vec<BrokerId>> = plans
+        .iter()
+        .map(|intent| {
+            intent
+                .plan
+                .failed_brokers()
+                .map(|(broker, _)| broker)
+                .collect()
+        })
+        .collect();
+    assert_eq!(
+        replaced,
+        [[VICTIM, BrokerId(4)]],
+        "one plan must replace both"
+    );
     heal(testbed, &fault, [VICTIM, BrokerId(4)]).await;
     testbed.failed_back(&loaded).await;
     println!("rack: finished after {:?}", began.elapsed());
@@ -100,13 +153,23 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
 pub(crate) async fn new_leader_is_in_another_rack(testbed: &Testbed) {
     let (neighbour, other_rack) = (BrokerId(4), BrokerId(2));
     let replicas = vec![vec![VICTIM, neighbour, other_rack]; usize::try_from(PARTITIONS).unwrap()];
-    let plan = TopicPlan { name: "other-rack".to_owned(), replicas, settings: Vec::new() };
+    let plan = TopicPlan {
+        name: "other-rack".to_owned(),
+        replicas,
+        settings: Vec::new(),
+    };
     let loaded = testbed.load_topic_as_planned(plan).await;
     let fault = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
     testbed.serves(&loaded, Acks::All, at).await;
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
-    assert!(topic.partitions.iter().all(|partition| partition.leader == Some(other_rack.0)), "{topic:?}");
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .all(|partition| partition.leader == Some(other_rack.0)),
+        "{topic:?}"
+    );
     testbed.cluster.heal(&fault).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
     testbed.failed_back(&loaded).await;

@@ -1,4 +1,5 @@
-//! What each case needs: a cluster, a trio, and a topic under load whose partitions are led by the victim.
+//! What each case needs: a cluster, a trio, and a topic under load whose partitions are led by the
+//! victim.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use tanist_model::topology::BrokerState;
 
 pub(crate) const VICTIM: BrokerId = BrokerId(1);
 pub(crate) const PARTITIONS: i32 = 6;
-/// Longer than any step takes on a busy machine. Steps that must be fast have their own time limits.
+/// Longer than any step takes on a busy machine. Steps that must be fast have their own time
+/// limits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const RECORDS_PER_S: u32 = 200;
@@ -37,7 +39,11 @@ pub(crate) fn slow_copies() -> TrioOptions {
 pub(crate) async fn cluster(options: ClusterOptions) -> Arc<Cluster> {
     let began = clock::now();
     let cluster = Cluster::start(options).await.unwrap();
-    println!("cluster {} ready after {:?}", cluster.cluster_id(), began.elapsed());
+    println!(
+        "cluster {} ready after {:?}",
+        cluster.cluster_id(),
+        began.elapsed()
+    );
     Arc::new(cluster)
 }
 
@@ -64,31 +70,68 @@ impl Testbed {
         let trio = Trio::start(cluster, folder.path(), options).await.unwrap();
         let leader = trio.await_leader(PATIENCE).await.unwrap();
         println!("trio led by n{leader} after {:?}", began.elapsed());
-        let testbed = Self { cluster: Arc::clone(cluster), trio, _folder: folder };
+        let testbed = Self {
+            cluster: Arc::clone(cluster),
+            trio,
+            _folder: folder,
+        };
         testbed.await_calm().await;
         testbed
     }
 
-    /// Creates a topic that the victim leads, and starts a load on it. Waits until the trio knows the topic.
+    /// Creates a topic that the victim leads, and starts a load on it. Waits until the trio knows
+    /// the topic.
     pub(crate) async fn load_topic(&self, name: &str) -> LoadedTopic {
         let partitions = usize::try_from(PARTITIONS).unwrap();
-        self.load_topic_as_planned(TopicPlan::led_by(name, VICTIM, partitions, &self.cluster.brokers())).await
+        self.load_topic_as_planned(TopicPlan::led_by(
+            name,
+            VICTIM,
+            partitions,
+            &self.cluster.brokers(),
+        ))
+        .await
     }
 
     pub(crate) async fn load_topic_as_planned(&self, plan: TopicPlan) -> LoadedTopic {
         let topic = self.cluster.create_topic(&plan).await.unwrap();
         let planned = plan.replicas.iter().map(|replicas| Some(replicas[0].0));
-        assert!(topic.partitions.iter().map(|partition| partition.leader).eq(planned), "{topic:?}");
-        let led = u32::try_from(plan.replicas.iter().filter(|replicas| replicas[0] == VICTIM).count()).unwrap();
-        self.await_status("the trio to know the topic, with no open incident", |status| {
-            self.is_calm(status)
-                && status.brokers.iter().any(|broker| broker.id == VICTIM && led <= broker.partitions_led)
-        })
+        assert!(
+            topic
+                .partitions
+                .iter()
+                .map(|partition| partition.leader)
+                .eq(planned),
+            "{topic:?}"
+        );
+        let led = u32::try_from(
+            plan.replicas
+                .iter()
+                .filter(|replicas| replicas[0] == VICTIM)
+                .count(),
+        )
+        .unwrap();
+        self.await_status(
+            "the trio to know the topic, with no open incident",
+            |status| {
+                self.is_calm(status)
+                    && status
+                        .brokers
+                        .iter()
+                        .any(|broker| broker.id == VICTIM && led <= broker.partitions_led)
+            },
+        )
         .await;
         let steady = self.load(&topic);
         let since = self.status(1).await.unwrap().audit.index.0;
-        until("the load to start", async || (100 < steady.acknowledged_count()).then_some(())).await;
-        LoadedTopic { topic, load: steady, since }
+        until("the load to start", async || {
+            (100 < steady.acknowledged_count()).then_some(())
+        })
+        .await;
+        LoadedTopic {
+            topic,
+            load: steady,
+            since,
+        }
     }
 
     pub(crate) fn load(&self, topic: &TopicView) -> SteadyLoad {
@@ -105,38 +148,63 @@ impl Testbed {
 
     /// Waits until every partition accepts records again. Returns the time of the slowest one.
     pub(crate) async fn serves(&self, loaded: &LoadedTopic, acks: Acks, from: Instant) -> Duration {
-        let probe = Probe::new(self.cluster.bootstrap(Listener::Clients), &loaded.topic.name, PARTITIONS);
-        let recovery = probe.first_success(acks, from, Duration::from_secs(30)).await;
+        let probe = Probe::new(
+            self.cluster.bootstrap(Listener::Clients),
+            &loaded.topic.name,
+            PARTITIONS,
+        );
+        let recovery = probe
+            .first_success(acks, from, Duration::from_secs(30))
+            .await;
         println!(
             "{}: {acks:?} recovered, worst {:?}, median {:?}",
             loaded.topic.name,
             recovery.worst(),
             recovery.median()
         );
-        recovery.worst().unwrap_or_else(|| panic!("{}: not recovered: {recovery:?}", loaded.topic.name))
+        recovery
+            .worst()
+            .unwrap_or_else(|| panic!("{}: not recovered: {recovery:?}", loaded.topic.name))
     }
 
-    /// Waits until the victim leads again, all replicas are in sync, and the replica lists are as before.
+    /// Waits until the victim leads again, all replicas are in sync, and the replica lists are as
+    /// before.
     pub(crate) async fn failed_back(&self, loaded: &LoadedTopic) {
         let order = |topic: &TopicView| -> Vec<(Option<i32>, Vec<i32>)> {
-            topic.partitions.iter().map(|partition| (partition.leader, partition.replicas.clone())).collect()
+            topic
+                .partitions
+                .iter()
+                .map(|partition| (partition.leader, partition.replicas.clone()))
+                .collect()
         };
         let before = order(&loaded.topic);
         let began = clock::now();
         until("leaders and replicas to be as before", async || {
-            let topic = self.cluster.await_in_sync(&loaded.topic.name, PATIENCE).await.unwrap();
+            let topic = self
+                .cluster
+                .await_in_sync(&loaded.topic.name, PATIENCE)
+                .await
+                .unwrap();
             (order(&topic) == before).then_some(())
         })
         .await;
-        println!("{}: failed back {:?} after its return", loaded.topic.name, began.elapsed());
+        println!(
+            "{}: failed back {:?} after its return",
+            loaded.topic.name,
+            began.elapsed()
+        );
         self.await_calm().await;
     }
 
     /// Stops the load and checks that all acknowledged records can be read.
     pub(crate) async fn nothing_is_lost(&self, name: &str, steady: SteadyLoad) -> LoadReport {
-        let report = tokio::task::spawn_blocking(|| steady.stop()).await.unwrap().unwrap();
+        let report = tokio::task::spawn_blocking(|| steady.stop())
+            .await
+            .unwrap()
+            .unwrap();
         println!(
-            "{name}: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap {:?}",
+            "{name}: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap \
+             {:?}",
             report.sent,
             report.acknowledged.len(),
             report.failed,
@@ -144,7 +212,9 @@ impl Testbed {
             report.worst_consume_gap()
         );
         assert!(100 < report.acknowledged.len(), "the load was too small");
-        let read = final_read(&self.cluster, name, &report.acknowledged).await.unwrap();
+        let read = final_read(&self.cluster, name, &report.acknowledged)
+            .await
+            .unwrap();
         assert_eq!(
             read.lost,
             Vec::<u64>::new(),
@@ -155,7 +225,8 @@ impl Testbed {
         report
     }
 
-    /// Ends a case. Checks that no record was lost, and that all nodes have the same valid audit log.
+    /// Ends a case. Checks that no record was lost, and that all nodes have the same valid audit
+    /// log.
     pub(crate) async fn end(&self, loaded: LoadedTopic) {
         let name = loaded.topic.name.clone();
         self.decisions_are_repeatable(&loaded).await;
@@ -163,14 +234,26 @@ impl Testbed {
         self.verified().await;
     }
 
-    /// Replays the incidents of this case from the audit log. Each decision must give the same result.
+    /// Replays the incidents of this case from the audit log. Each decision must give the same
+    /// result.
     async fn decisions_are_repeatable(&self, loaded: &LoadedTopic) {
         let records = self.records(1, loaded).await;
-        let decided: Vec<_> = records.iter().filter(|entry| matches!(entry.record.body, Body::Decided(_))).collect();
-        for incident in decided.iter().filter_map(|entry| entry.record.incident).collect::<BTreeSet<_>>() {
+        let decided: Vec<_> = records
+            .iter()
+            .filter(|entry| matches!(entry.record.body, Body::Decided(_)))
+            .collect();
+        for incident in decided
+            .iter()
+            .filter_map(|entry| entry.record.incident)
+            .collect::<BTreeSet<_>>()
+        {
             self.says(&["replay", &incident.to_string()]).await;
         }
-        println!("{}: {} decisions give the same result again", loaded.topic.name, decided.len());
+        println!(
+            "{}: {} decisions give the same result again",
+            loaded.topic.name,
+            decided.len()
+        );
     }
 
     /// Ends all incidents with `tanist undo`, as soon as that is possible.
@@ -178,7 +261,10 @@ impl Testbed {
         until("the end of all incidents", async || {
             let incidents = self.status(1).await?.incidents;
             for incident in &incidents {
-                self.trio.run_command(1, &["undo", &incident.id.to_string()]).await.unwrap();
+                self.trio
+                    .run_command(1, &["undo", &incident.id.to_string()])
+                    .await
+                    .unwrap();
             }
             incidents.is_empty().then_some(())
         })
@@ -187,7 +273,11 @@ impl Testbed {
 
     /// Exports the audit log for tests/fixtures (see CONTRIBUTING.md).
     pub(crate) async fn keep_history(&self, name: &str) {
-        let output = self.trio.run_command(1, &["audit", "export"]).await.unwrap();
+        let output = self
+            .trio
+            .run_command(1, &["audit", "export"])
+            .await
+            .unwrap();
         let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         std::fs::write(&file, output.stdout).unwrap();
         println!("audit log exported to {}", file.display());
@@ -205,15 +295,27 @@ impl Testbed {
         })
         .await;
         for id in NODE_IDS {
-            let output = self.trio.run_command(id, &["audit", "verify"]).await.unwrap();
-            assert_eq!(output.exit_code, 0, "n{id}: {}{}", output.stdout, output.stderr);
+            let output = self
+                .trio
+                .run_command(id, &["audit", "verify"])
+                .await
+                .unwrap();
+            assert_eq!(
+                output.exit_code, 0,
+                "n{id}: {}{}",
+                output.stdout, output.stderr
+            );
         }
     }
 
     /// Runs a command that must succeed.
     pub(crate) async fn says(&self, command: &[&str]) {
         let output = self.trio.run_command(1, command).await.unwrap();
-        assert_eq!(output.exit_code, 0, "{command:?}: {}{}", output.stdout, output.stderr);
+        assert_eq!(
+            output.exit_code, 0,
+            "{command:?}: {}{}",
+            output.stdout, output.stderr
+        );
     }
 
     pub(crate) async fn status(&self, id: u8) -> Option<StatusView> {
@@ -222,7 +324,11 @@ impl Testbed {
     }
 
     /// Waits until the status of the trio's leader meets a condition, and returns it.
-    pub(crate) async fn await_status(&self, awaited: &str, holds: impl Fn(&StatusView) -> bool) -> StatusView {
+    pub(crate) async fn await_status(
+        &self,
+        awaited: &str,
+        holds: impl Fn(&StatusView) -> bool,
+    ) -> StatusView {
         until(awaited, async || {
             let leader = self.status(1).await?.leader?;
             let status = self.status(u8::try_from(leader.0).ok()?).await?;
@@ -233,7 +339,11 @@ impl Testbed {
 
     /// Waits until all nodes can reach all brokers and no incident is open.
     pub(crate) async fn await_calm(&self) {
-        self.await_status("all nodes to reach all brokers, with no open incident", |status| self.is_calm(status)).await;
+        self.await_status(
+            "all nodes to reach all brokers, with no open incident",
+            |status| self.is_calm(status),
+        )
+        .await;
     }
 
     fn is_calm(&self, status: &StatusView) -> bool {
@@ -254,11 +364,17 @@ impl Testbed {
         let since = (loaded.since + 1).to_string();
         let output = self
             .trio
-            .run_command(id, &["audit", "list", "--last", "200", "--since", &since, "-o", "json"])
+            .run_command(
+                id,
+                &[
+                    "audit", "list", "--last", "200", "--since", &since, "-o", "json",
+                ],
+            )
             .await
             .unwrap();
         let mut answer = output.json().unwrap();
-        serde_json::from_value(answer["records"].take()).unwrap_or_else(|error| panic!("{error}: {}", output.stdout))
+        serde_json::from_value(answer["records"].take())
+            .unwrap_or_else(|error| panic!("{error}: {}", output.stdout))
     }
 
     pub(crate) async fn await_records<T>(
@@ -275,8 +391,12 @@ impl Testbed {
     pub(crate) async fn heal_all(&self) {
         for broker in self.cluster.brokers() {
             let cut_from_followers = format!("replication-freeze {broker}").parse().unwrap();
-            let others = [FaultKind::ControllerCut, FaultKind::FetchFreeze].map(|kind| Fault::at(kind, broker));
-            for fault in [Fault::client_cut(broker), cut_from_followers].into_iter().chain(others) {
+            let others = [FaultKind::ControllerCut, FaultKind::FetchFreeze]
+                .map(|kind| Fault::at(kind, broker));
+            for fault in [Fault::client_cut(broker), cut_from_followers]
+                .into_iter()
+                .chain(others)
+            {
                 self.cluster.heal(&fault).unwrap();
             }
             if self.cluster.broker_pid(broker).is_some() {
@@ -284,7 +404,10 @@ impl Testbed {
             }
             self.cluster.restart(broker).await.unwrap();
         }
-        self.cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
+        self.cluster
+            .await_all_brokers_listed(PATIENCE)
+            .await
+            .unwrap();
         self.await_calm().await;
     }
 
@@ -324,12 +447,17 @@ pub(crate) struct Intent {
 pub(crate) fn intents(records: &[AuditEntry]) -> Vec<Intent> {
     let outcome = |incident: Option<IncidentId>, digest| {
         records.iter().find_map(|entry| {
-            let Body::Outcome(outcome) = &entry.record.body else { return None };
-            (entry.record.incident == incident && Some(outcome.plan) == digest).then(|| outcome.clone())
+            let Body::Outcome(outcome) = &entry.record.body else {
+                return None;
+            };
+            (entry.record.incident == incident && Some(outcome.plan) == digest)
+                .then(|| outcome.clone())
         })
     };
     let decided = records.iter().filter_map(|entry| {
-        let Body::Decided(decision) = &entry.record.body else { return None };
+        let Body::Decided(decision) = &entry.record.body else {
+            return None;
+        };
         matches!(decision.verdict, DecidedAction::Act { .. }).then_some(())?;
         Some(Intent {
             incident: entry.record.incident?,
@@ -342,6 +470,10 @@ pub(crate) fn intents(records: &[AuditEntry]) -> Vec<Intent> {
 }
 
 pub(crate) fn opened(records: &[AuditEntry]) -> Vec<IncidentId> {
-    let opens = records.iter().filter(|entry| matches!(entry.record.body, Body::IncidentOpened(_)));
-    opens.filter_map(|entry| entry.record.incident.or(Some(IncidentId(entry.index.0)))).collect()
+    let opens = records
+        .iter()
+        .filter(|entry| matches!(entry.record.body, Body::IncidentOpened(_)));
+    opens
+        .filter_map(|entry| entry.record.incident.or(Some(IncidentId(entry.index.0))))
+        .collect()
 }

@@ -36,23 +36,42 @@ struct Shown {
     max_message_bytes: String,
 }
 
-/// Returns whether Kafka shows the effect of a change, from what it has shown before and what it shows now.
+/// Returns whether Kafka shows the effect of a change, from what it has shown before and what it
+/// shows now.
 type Effect = fn(&[Shown], &Shown) -> bool;
 
-/// Each change as a command and as a sentence, where `LAST` is the change before. The topic has three partitions with
-/// three replicas, all led by b1.
+/// Each change as a command and as a sentence, where `LAST` is the change before. The topic has
+/// three partitions with three replicas, all led by b1.
 const CHANGES: [(&str, &str, Effect); 9] = [
-    ("replicas TOPIC 2", "reduce the replicas of TOPIC to 2", |_, now| now.has_replicas(2)),
-    ("drain b1", "take broker 1 out of service", |_, now| !now.brokers().contains(&VICTIM.0)),
-    ("return b1", "bring broker 1 back", is_restored),
-    ("replicas TOPIC 3", "TOPIC needs 3 replicas", |_, now| now.has_replicas(3)),
-    ("balance --leaders", "spread the leaders evenly over the brokers", |_, now| 1 < now.leaders().len()),
-    ("undo LAST", "roll back LAST", is_restored),
-    ("config TOPIC max.message.bytes=2MB", "set max message size of TOPIC to 2 MB", |_, now| {
-        now.max_message_bytes == "2000000"
+    (
+        "replicas TOPIC 2",
+        "reduce the replicas of TOPIC to 2",
+        |_, now| now.has_replicas(2),
+    ),
+    ("drain b1", "take broker 1 out of service", |_, now| {
+        !now.brokers().contains(&VICTIM.0)
     }),
+    ("return b1", "bring broker 1 back", is_restored),
+    ("replicas TOPIC 3", "TOPIC needs 3 replicas", |_, now| {
+        now.has_replicas(3)
+    }),
+    (
+        "balance --leaders",
+        "spread the leaders evenly over the brokers",
+        |_, now| 1 < now.leaders().len(),
+    ),
     ("undo LAST", "roll back LAST", is_restored),
-    ("partitions TOPIC --to 4", "scale TOPIC to 4 partitions", |_, now| now.partitions.len() == 4),
+    (
+        "config TOPIC max.message.bytes=2MB",
+        "set max message size of TOPIC to 2 MB",
+        |_, now| now.max_message_bytes == "2000000",
+    ),
+    ("undo LAST", "roll back LAST", is_restored),
+    (
+        "partitions TOPIC --to 4",
+        "scale TOPIC to 4 partitions",
+        |_, now| now.partitions.len() == 4,
+    ),
 ];
 
 /// Returns whether everything is as it was before the last change.
@@ -63,11 +82,20 @@ fn is_restored(before: &[Shown], now: &Shown) -> bool {
 impl Shown {
     async fn read(testbed: &Testbed, topic: &str) -> Self {
         let view = testbed.cluster.topic(topic).await.unwrap();
-        let address = testbed.cluster.broker_address(VICTIM, Listener::Clients).unwrap();
+        let address = testbed
+            .cluster
+            .broker_address(VICTIM, Listener::Clients)
+            .unwrap();
         let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-        let broker = Connection::open(&endpoint, &Options::new(Rights::ReadOnly)).await.unwrap();
+        let broker = Connection::open(&endpoint, &Options::new(Rights::ReadOnly))
+            .await
+            .unwrap();
         let owner = Configured::Topic(topic.to_owned());
-        let settings = broker.settings(&[owner], &["max.message.bytes"], PATIENCE).await.unwrap().body;
+        let settings = broker
+            .settings(&[owner], &["max.message.bytes"], PATIENCE)
+            .await
+            .unwrap()
+            .body;
         Self {
             partitions: view
                 .partitions
@@ -79,38 +107,72 @@ impl Shown {
     }
 
     fn has_replicas(&self, count: usize) -> bool {
-        self.partitions.values().all(|(_, replicas)| replicas.len() == count)
+        self.partitions
+            .values()
+            .all(|(_, replicas)| replicas.len() == count)
     }
 
     fn brokers(&self) -> BTreeSet<i32> {
-        self.partitions.values().flat_map(|(_, replicas)| replicas.iter().copied()).collect()
+        self.partitions
+            .values()
+            .flat_map(|(_, replicas)| replicas.iter().copied())
+            .collect()
     }
 
     fn leaders(&self) -> BTreeSet<i32> {
-        self.partitions.values().filter_map(|(leader, _)| *leader).collect()
+        self.partitions
+            .values()
+            .filter_map(|(leader, _)| *leader)
+            .collect()
     }
 }
 
 /// Requests a change, approves it if it asks for that, and waits until it is done. Returns its ID.
 async fn change(nodes: &TestTrio, id: u8, command: &[&str]) -> String {
-    let output = nodes.run_command(id, &[command, &["-o", "json"]].concat()).await;
+    let output = nodes
+        .run_command(id, &[command, &["-o", "json"]].concat())
+        .await;
     // 4: the change waits for approval.
-    assert!([0, 4].contains(&output.exit_code), "{command:?}: {}{}", output.stdout, output.stderr);
+    assert!(
+        [0, 4].contains(&output.exit_code),
+        "{command:?}: {}{}",
+        output.stdout,
+        output.stderr
+    );
     let answer = output.json().unwrap()["change"].clone();
     let change = format!("chg-{}", answer["summary"]["id"]);
-    if answer["summary"]["status"].get("awaiting_approval").is_some() {
+    if answer["summary"]["status"]
+        .get("awaiting_approval")
+        .is_some()
+    {
         nodes.run_expecting(id, &["approve", &change], 0).await;
     }
     await_end(nodes, id, &change).await;
     change
 }
 
-/// Requests a change in one of the ways, and waits until it is done. Returns its ID, or why this machine cannot run the
-/// client of an AI assistant.
-async fn change_by(way: Way, nodes: &TestTrio, id: u8, command: &str, sentence: &str) -> Result<String, String> {
+/// Requests a change in one of the ways, and waits until it is done. Returns its ID, or why this
+/// machine cannot run the client of an AI assistant.
+async fn change_by(
+    way: Way,
+    nodes: &TestTrio,
+    id: u8,
+    command: &str,
+    sentence: &str,
+) -> Result<String, String> {
     println!("{way:?}: {command}");
     Ok(match way {
-        Way::Command => change(nodes, id, &["change"].into_iter().chain(command.split(' ')).collect::<Vec<_>>()).await,
+        Way::Command => {
+            change(
+                nodes,
+                id,
+                &["change"]
+                    .into_iter()
+                    .chain(command.split(' '))
+                    .collect::<Vec<_>>(),
+            )
+            .await
+        }
         Way::Sentence => change(nodes, id, &["ask", sentence]).await,
         Way::Assistant => {
             let suggested = assistant::suggest(nodes, id, command).await?;
@@ -122,7 +184,12 @@ async fn change_by(way: Way, nodes: &TestTrio, id: u8, command: &str, sentence: 
 }
 
 /// Requests all changes in one of the ways, and checks their effects in Kafka.
-async fn make_all_changes(way: Way, testbed: &Testbed, nodes: &TestTrio, id: u8) -> Result<(), String> {
+async fn make_all_changes(
+    way: Way,
+    testbed: &Testbed,
+    nodes: &TestTrio,
+    id: u8,
+) -> Result<(), String> {
     let topic = testbed.topic().await.name;
     let preview = ["change", "replicas", &topic, "2", "--dry-run"];
     until("the trio to know the topic", PATIENCE, async || {
@@ -131,12 +198,16 @@ async fn make_all_changes(way: Way, testbed: &Testbed, nodes: &TestTrio, id: u8)
     .await;
     let (mut before, mut last) = (vec![Shown::read(testbed, &topic).await], String::new());
     for (command, sentence, has_effect) in CHANGES {
-        let [command, sentence] = [command, sentence].map(|text| text.replace("TOPIC", &topic).replace("LAST", &last));
+        let [command, sentence] =
+            [command, sentence].map(|text| text.replace("TOPIC", &topic).replace("LAST", &last));
         last = change_by(way, nodes, id, &command, &sentence).await?;
         let end = clock::now() + SHOWN_WITHIN;
         let mut now = Shown::read(testbed, &topic).await;
         while !has_effect(&before, &now) {
-            assert!(clock::now() < end, "{way:?}, {command}: Kafka shows {now:#?} after {before:#?}");
+            assert!(
+                clock::now() < end,
+                "{way:?}, {command}: Kafka shows {now:#?} after {before:#?}"
+            );
             now = Shown::read(testbed, &topic).await;
         }
         before.push(now);
@@ -157,7 +228,11 @@ pub(crate) async fn await_end(nodes: &TestTrio, id: u8, change: &str) {
 async fn same_sentence_gives_the_same_plan(nodes: &TestTrio, sentence: &str) {
     let mut plans = BTreeSet::new();
     for node in NODE_IDS.into_iter().cycle().take(20) {
-        let answer = nodes.run_expecting(node, &["ask", sentence, "-o", "json"], 4).await.json().unwrap();
+        let answer = nodes
+            .run_expecting(node, &["ask", sentence, "-o", "json"], 4)
+            .await
+            .json()
+            .unwrap();
         plans.insert(answer["change"]["plan"].to_string());
     }
     assert_eq!(plans.len(), 1, "{plans:#?}");
@@ -165,7 +240,11 @@ async fn same_sentence_gives_the_same_plan(nodes: &TestTrio, sentence: &str) {
 
 async fn replicas_and_partitions(testbed: &Testbed, topic: &str) -> (Vec<usize>, usize) {
     let found = testbed.cluster.topic(topic).await.unwrap();
-    let replicas = found.partitions.iter().map(|partition| partition.replicas.len()).collect();
+    let replicas = found
+        .partitions
+        .iter()
+        .map(|partition| partition.replicas.len())
+        .collect();
     (replicas, found.partitions.len())
 }
 
@@ -173,71 +252,181 @@ async fn replicas_and_partitions(testbed: &Testbed, topic: &str) -> (Vec<usize>,
 fn people_change_topics_while_clients_use_them() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;
-        let nodes = TestTrio::open(testbed, options("auto").with_setting("change.measure_after", "\"1s\"")).await;
+        let nodes = TestTrio::open(
+            testbed,
+            options("auto").with_setting("change.measure_after", "\"1s\""),
+        )
+        .await;
         let (leader, follower) = nodes.await_ready().await;
 
-        let preview = nodes.run_expecting(follower, &["change", "replicas", &topic, "2", "--dry-run"], 0).await;
-        assert!(preview.stdout.contains("Nothing was recorded"), "{}", preview.stdout);
+        let preview = nodes
+            .run_expecting(
+                follower,
+                &["change", "replicas", &topic, "2", "--dry-run"],
+                0,
+            )
+            .await;
+        assert!(
+            preview.stdout.contains("Nothing was recorded"),
+            "{}",
+            preview.stdout
+        );
         let sentence = format!("set the replicas of {topic} to 2");
         same_sentence_gives_the_same_plan(&nodes, &sentence).await;
         change(&nodes, leader, &["ask", &sentence]).await;
-        assert_eq!(replicas_and_partitions(testbed, &topic).await, (vec![2; 3], 3));
+        assert_eq!(
+            replicas_and_partitions(testbed, &topic).await,
+            (vec![2; 3], 3)
+        );
         let advice = nodes.run_expecting(follower, &["advise"], 0).await;
         println!("{}", advice.stdout);
-        assert!(advice.stdout.contains("tanist change "), "{}", advice.stdout);
+        assert!(
+            advice.stdout.contains("tanist change "),
+            "{}",
+            advice.stdout
+        );
         change(&nodes, leader, &["change", "replicas", &topic, "3"]).await;
-        assert_eq!(replicas_and_partitions(testbed, &topic).await, (vec![3; 3], 3));
+        assert_eq!(
+            replicas_and_partitions(testbed, &topic).await,
+            (vec![3; 3], 3)
+        );
 
-        let setting =
-            match assistant::suggest(&nodes, leader, &format!("config {topic} max.message.bytes=2000000")).await {
-                Ok(suggested) => {
-                    assistant::read_over_http(&nodes, leader, &suggested).await;
-                    nodes.run_expecting(leader, &["approve", &suggested], 0).await;
-                    await_end(&nodes, leader, &suggested).await;
-                    suggested
-                }
-                Err(reason) => {
-                    skip("changes that AI assistants suggest", &reason);
-                    change(&nodes, leader, &["change", "config", &topic, "max.message.bytes=2000000"]).await
-                }
-            };
+        let setting = match assistant::suggest(
+            &nodes,
+            leader,
+            &format!("config {topic} max.message.bytes=2000000"),
+        )
+        .await
+        {
+            Ok(suggested) => {
+                assistant::read_over_http(&nodes, leader, &suggested).await;
+                nodes
+                    .run_expecting(leader, &["approve", &suggested], 0)
+                    .await;
+                await_end(&nodes, leader, &suggested).await;
+                suggested
+            }
+            Err(reason) => {
+                skip("changes that AI assistants suggest", &reason);
+                change(
+                    &nodes,
+                    leader,
+                    &["change", "config", &topic, "max.message.bytes=2000000"],
+                )
+                .await
+            }
+        };
         change(&nodes, leader, &["change", "undo", &setting]).await;
-        let setting = change(&nodes, leader, &["change", "config", "--all-brokers", "message.max.bytes=2MB"]).await;
+        let setting = change(
+            &nodes,
+            leader,
+            &["change", "config", "--all-brokers", "message.max.bytes=2MB"],
+        )
+        .await;
         change(&nodes, leader, &["change", "undo", &setting]).await;
-        change(&nodes, leader, &["change", "setting", "act.failback_after=10m"]).await;
-        until("the new setting on another node", CHANGED_WITHIN, async || {
-            nodes.run_command(follower, &["status"]).await.stdout.contains("act.failback_after is 10m").then_some(())
-        })
+        change(
+            &nodes,
+            leader,
+            &["change", "setting", "act.failback_after=10m"],
+        )
+        .await;
+        until(
+            "the new setting on another node",
+            CHANGED_WITHIN,
+            async || {
+                nodes
+                    .run_command(follower, &["status"])
+                    .await
+                    .stdout
+                    .contains("act.failback_after is 10m")
+                    .then_some(())
+            },
+        )
         .await;
         let balance = change(&nodes, leader, &["change", "balance", "--leaders"]).await;
-        let effect = until("the effect of the new leaders", CHANGED_WITHIN, async || {
-            let shown = nodes.run_command(follower, &["change", "show", &balance, "-o", "json"]).await;
-            let effect = shown.json().ok()?["change"]["effect"].clone();
-            (!effect.is_null()).then_some(effect)
-        })
+        let effect = until(
+            "the effect of the new leaders",
+            CHANGED_WITHIN,
+            async || {
+                let shown = nodes
+                    .run_command(follower, &["change", "show", &balance, "-o", "json"])
+                    .await;
+                let effect = shown.json().ok()?["change"]["effect"].clone();
+                (!effect.is_null()).then_some(effect)
+            },
+        )
         .await;
         println!("{effect}");
-        assert_eq!((&effect["after"]["refusing_writes"], &effect["worse"]), (&json!(0), &json!([])), "{effect}");
-        assert!(effect["after"]["leaders_percent"].as_u64() < effect["before"]["leaders_percent"].as_u64(), "{effect}");
+        assert_eq!(
+            (&effect["after"]["refusing_writes"], &effect["worse"]),
+            (&json!(0), &json!([])),
+            "{effect}"
+        );
+        assert!(
+            effect["after"]["leaders_percent"].as_u64()
+                < effect["before"]["leaders_percent"].as_u64(),
+            "{effect}"
+        );
         let leaders = testbed.cluster.topic(&topic).await.unwrap().partitions;
-        assert!(leaders.iter().any(|partition| partition.leader != leaders[0].leader), "{leaders:?}");
-        change(&nodes, leader, &["change", "partitions", &topic, "--to", "4"]).await;
-        assert_eq!(replicas_and_partitions(testbed, &topic).await, (vec![3; 4], 4));
+        assert!(
+            leaders
+                .iter()
+                .any(|partition| partition.leader != leaders[0].leader),
+            "{leaders:?}"
+        );
+        change(
+            &nodes,
+            leader,
+            &["change", "partitions", &topic, "--to", "4"],
+        )
+        .await;
+        assert_eq!(
+            replicas_and_partitions(testbed, &topic).await,
+            (vec![3; 4], 4)
+        );
 
-        // The node that leads the trio dies as soon as the change is approved. Another node carries it out.
-        let output = nodes.run_expecting(leader, &["change", "replicas", &topic, "2", "-o", "json"], 4).await;
+        // The node that leads the trio dies as soon as the change is approved. Another node carries
+        // it out.
+        let output = nodes
+            .run_expecting(
+                leader,
+                &["change", "replicas", &topic, "2", "-o", "json"],
+                4,
+            )
+            .await;
         let id = format!("chg-{}", output.json().unwrap()["change"]["summary"]["id"]);
         nodes.run_expecting(leader, &["approve", &id], 0).await;
         nodes.trio.kill_node(leader).unwrap();
-        until("another node to end the change", CHANGED_WITHIN, async || {
-            nodes.run_command(follower, &["change", "show", &id]).await.stdout.contains("is done").then_some(())
-        })
+        until(
+            "another node to end the change",
+            CHANGED_WITHIN,
+            async || {
+                nodes
+                    .run_command(follower, &["change", "show", &id])
+                    .await
+                    .stdout
+                    .contains("is done")
+                    .then_some(())
+            },
+        )
         .await;
-        assert_eq!(replicas_and_partitions(testbed, &topic).await, (vec![2; 4], 4));
+        assert_eq!(
+            replicas_and_partitions(testbed, &topic).await,
+            (vec![2; 4], 4)
+        );
 
-        let refused: CommandOutput =
-            nodes.run_expecting(follower, &["change", "partitions", &topic, "--to", "2", "--dry-run"], 1).await;
-        assert!(refused.stdout.contains("cannot remove any"), "{}", refused.stdout);
+        let refused: CommandOutput = nodes
+            .run_expecting(
+                follower,
+                &["change", "partitions", &topic, "--to", "2", "--dry-run"],
+                1,
+            )
+            .await;
+        assert!(
+            refused.stdout.contains("cannot remove any"),
+            "{}",
+            refused.stdout
+        );
     });
 }
 
@@ -248,7 +437,8 @@ fn each_change_works_by_command_sentence_and_assistant() {
         testbed.topic().await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (leader, _) = nodes.await_ready().await;
-        // While one of the three brokers is drained, Kafka's own topic can have only two replicas too.
+        // While one of the three brokers is drained, Kafka's own topic can have only two replicas
+        // too.
         let offsets = ["change", "replicas", "__consumer_offsets", "--internal"];
         change(&nodes, leader, &[&offsets[..], &["2"]].concat()).await;
         for way in [Way::Command, Way::Sentence, Way::Assistant] {

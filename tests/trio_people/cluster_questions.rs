@@ -30,26 +30,60 @@ fn failed_broker_appears_in_risks_and_events() {
         nodes.run_expecting(follower, &["whatif", "b77"], 2).await;
         let question = format!("which topics stop if {broker} fails?");
         let command = format!("> tanist whatif {broker}");
-        await_output(&nodes, follower, &["ask", &question], &[&command, "no topic stops"]).await;
+        await_output(
+            &nodes,
+            follower,
+            &["ask", &question],
+            &[&command, "no topic stops"],
+        )
+        .await;
         // The recorder compares the cluster once a second.
         await_output(&nodes, follower, &["events"], &["began to record"]).await;
         let before = Timestamp::from_millisecond(i64::try_from(clock::wall_ms()).unwrap()).unwrap();
 
         testbed.freeze_victim();
         let lagging = format!("{broker} is out of sync");
-        await_output(&nodes, follower, &["risks"], &[&lagging, "refuse writes with acks=all"]).await;
+        await_output(
+            &nodes,
+            follower,
+            &["risks"],
+            &[&lagging, "refuse writes with acks=all"],
+        )
+        .await;
         nodes.run_expecting(follower, &["risks"], 1).await;
         let down = format!("{broker} is down");
         let moved = format!("(before: {broker})");
         await_output(&nodes, follower, &["events"], &[&down, &moved, &lagging]).await;
-        let answer = nodes.run_expecting(follower, &["events", "--partition", &partition, "-o", "json"], 0).await;
-        assert!(answer.json().unwrap()["events"]["events"].as_array().is_some_and(|events| !events.is_empty()));
+        let answer = nodes
+            .run_expecting(
+                follower,
+                &["events", "--partition", &partition, "-o", "json"],
+                0,
+            )
+            .await;
+        assert!(
+            answer.json().unwrap()["events"]["events"]
+                .as_array()
+                .is_some_and(|events| !events.is_empty())
+        );
         let at = before.strftime("%Y-%m-%dT%H:%M:%S").to_string();
         let led = format!("{partition} was led by {broker}");
-        await_output(&nodes, follower, &["events", "--partition", &partition, "--at", &at], &[&led]).await;
+        await_output(
+            &nodes,
+            follower,
+            &["events", "--partition", &partition, "--at", &at],
+            &[&led],
+        )
+        .await;
 
         testbed.heal().await;
-        await_output(&nodes, follower, &["events", "--broker", &broker], &[&format!("{broker} is back")]).await;
+        await_output(
+            &nodes,
+            follower,
+            &["events", "--broker", &broker],
+            &[&format!("{broker} is back")],
+        )
+        .await;
         // A node that starts again compares the cluster with what it knew.
         nodes.trio.kill_node(follower).unwrap();
         nodes.trio.start_node(follower).unwrap();

@@ -1,4 +1,5 @@
-//! Consumer lag on a real cluster: planted causes with real clients, and what thousands of groups cost a broker.
+//! Consumer lag on a real cluster: planted causes with real clients, and what thousands of groups
+//! cost a broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,7 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use rdkafka::admin::{AdminClient, AdminOptions};
@@ -17,9 +20,13 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name};
+use tanist::adapters::kafka::wire::{
+    Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name,
+};
 use tanist_lab::trio::Trio;
-use tanist_lab::{Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan};
+use tanist_lab::{
+    Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan,
+};
 use tanist_model::operator::group::{GroupsView, LagCause, MissingEvidence, Standing};
 use tokio::net::TcpStream;
 
@@ -27,7 +34,8 @@ use crate::acls::{allow, create_acls, exchange};
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};
 
-/// Each group reads the topic of its name. With it stands the cause that Tanist must name, as in JSON.
+/// Each group reads the topic of its name. With it stands the cause that Tanist must name, as in
+/// JSON.
 const PLANTED: [(&str, &str); 12] = [
     ("consumers-stop", "no_members"),
     ("member-hangs", "stuck_member"),
@@ -43,11 +51,18 @@ const PLANTED: [(&str, &str); 12] = [
     ("leader-dies", "no_leader"),
 ];
 
-const HEALTHY: [&str; 5] = ["steady", "new-protocol", "commits-rarely", "ends-with-marker", "has-old-offsets"];
+const HEALTHY: [&str; 5] = [
+    "steady",
+    "new-protocol",
+    "commits-rarely",
+    "ends-with-marker",
+    "has-old-offsets",
+];
 
 const PARTITIONS: i32 = 4;
 
-/// In each tick, a partition gets one record, and a member reads up to three from its two partitions.
+/// In each tick, a partition gets one record, and a member reads up to three from its two
+/// partitions.
 const TICK: Duration = Duration::from_millis(100);
 
 type Writer = ThreadedProducer<DefaultProducerContext>;
@@ -68,27 +83,47 @@ impl Drop for Clients {
 }
 
 fn config(cluster: &Cluster) -> ClientConfig {
-    let brokers: Vec<String> = cluster.bootstrap(Listener::Clients).iter().map(ToString::to_string).collect();
-    ClientConfig::new().set("bootstrap.servers", brokers.join(",")).clone()
+    let brokers: Vec<String> = cluster
+        .bootstrap(Listener::Clients)
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    ClientConfig::new()
+        .set("bootstrap.servers", brokers.join(","))
+        .clone()
 }
 
 /// Lets a consumer group commit the offset 0 of the first partition of a topic.
 pub(crate) async fn commit_as(group: &str, cluster: &Cluster, topic: &str) {
     let consumer: BaseConsumer = config(cluster).set("group.id", group).create().unwrap();
     let mut position = TopicPartitionList::new();
-    position.add_partition_offset(topic, 0, Offset::Offset(0)).unwrap();
-    until("a commit", PATIENCE, async || consumer.commit(&position, CommitMode::Sync).ok()).await;
+    position
+        .add_partition_offset(topic, 0, Offset::Offset(0))
+        .unwrap();
+    until("a commit", PATIENCE, async || {
+        consumer.commit(&position, CommitMode::Sync).ok()
+    })
+    .await;
 }
 
 /// Returns `None` until the leader has read the groups.
 pub(crate) async fn groups(nodes: &TestTrio, id: u8) -> Option<GroupsView> {
-    let answer = nodes.run_command(id, &["groups", "-o", "json"]).await.json().ok()?;
+    let answer = nodes
+        .run_command(id, &["groups", "-o", "json"])
+        .await
+        .json()
+        .ok()?;
     serde_json::from_value(answer["groups"].clone()).ok()
 }
 
 fn send(producer: &Writer, topic: &str, partition: i32, wall_ms: u64) {
-    let record = BaseRecord::<(), str>::to(topic).partition(partition).payload("x");
-    producer.send(record.timestamp(i64::try_from(wall_ms).unwrap())).map_err(|(error, _)| error).unwrap();
+    let record = BaseRecord::<(), str>::to(topic)
+        .partition(partition)
+        .payload("x");
+    producer
+        .send(record.timestamp(i64::try_from(wall_ms).unwrap()))
+        .map_err(|(error, _)| error)
+        .unwrap();
 }
 
 /// Calls `tick` with its number and with whether the causes are planted, until the test is over.
@@ -121,9 +156,18 @@ fn produce(cluster: &Cluster, phase: &Arc<Phase>) {
 
 fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u8) {
     let mut config = config(cluster);
-    config.set("group.id", group).set("client.id", format!("app-{member}")).set("auto.offset.reset", "earliest");
-    let protocol = if matches!(group, "new-protocol" | "member-hangs") { "consumer" } else { "classic" };
-    config.set("enable.auto.commit", "false").set("group.protocol", protocol);
+    config
+        .set("group.id", group)
+        .set("client.id", format!("app-{member}"))
+        .set("auto.offset.reset", "earliest");
+    let protocol = if matches!(group, "new-protocol" | "member-hangs") {
+        "consumer"
+    } else {
+        "classic"
+    };
+    config
+        .set("enable.auto.commit", "false")
+        .set("group.protocol", protocol);
     let join = move || {
         let consumer: BaseConsumer = config.create().unwrap();
         consumer.subscribe(&[group]).unwrap();
@@ -142,7 +186,9 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
         let Some(consumer) = &running else { return };
         if fault == "offsets-are-reset" && !was_planted {
             for own in consumer.assignment().unwrap().elements() {
-                consumer.seek(group, own.partition(), Offset::Beginning, PATIENCE).unwrap();
+                consumer
+                    .seek(group, own.partition(), Offset::Beginning, PATIENCE)
+                    .unwrap();
             }
         }
         was_planted = is_planted;
@@ -156,11 +202,18 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
             if !matches!(fault, "members-restart" | "consumers-crash")
                 && (fault, record.partition()) != ("record-fails", 3)
             {
-                read.insert((group.to_owned(), record.partition()), Offset::Offset(record.offset() + 1));
+                read.insert(
+                    (group.to_owned(), record.partition()),
+                    Offset::Offset(record.offset() + 1),
+                );
             }
         }
-        if tick.is_multiple_of(if group == "commits-rarely" { 600 } else { 20 }) && !read.is_empty() {
-            let offsets = TopicPartitionList::from_topic_map(&std::mem::take(&mut read).into_iter().collect()).unwrap();
+        if tick.is_multiple_of(if group == "commits-rarely" { 600 } else { 20 }) && !read.is_empty()
+        {
+            let offsets = TopicPartitionList::from_topic_map(
+                &std::mem::take(&mut read).into_iter().collect(),
+            )
+            .unwrap();
             // It fails during a rebalance, and the next one makes up for it.
             let _ = consumer.commit(&offsets, CommitMode::Async);
         }
@@ -169,8 +222,11 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
 
 /// Writes one record in a transaction, and leaves that open.
 fn begin_transaction(cluster: &Cluster, topic: &str) -> Writer {
-    let producer: Writer =
-        config(cluster).set("transactional.id", topic).set("transaction.timeout.ms", "600000").create().unwrap();
+    let producer: Writer = config(cluster)
+        .set("transactional.id", topic)
+        .set("transaction.timeout.ms", "600000")
+        .create()
+        .unwrap();
     producer.init_transactions(PATIENCE).unwrap();
     producer.begin_transaction().unwrap();
     send(&producer, topic, 0, clock::wall_ms());
@@ -178,29 +234,70 @@ fn begin_transaction(cluster: &Cluster, topic: &str) -> Writer {
     producer
 }
 
-/// Creates the topics, and the group `forgotten`, which has not read for two hours. Returns a broker that only `leader-dies`
-/// needs.
+/// Creates the topics, and the group `forgotten`, which has not read for two hours. Returns a
+/// broker that only `leader-dies` needs.
 async fn prepare_topics(cluster: &Cluster) -> BrokerId {
     let create = async |name: &str, broker| {
         let settings = vec![("retention.ms".to_owned(), "9000000".to_owned())];
         let replicas = vec![vec![broker]; usize::try_from(PARTITIONS).unwrap()];
-        cluster.create_topic(&TopicPlan { name: name.to_owned(), replicas, settings }).await.unwrap();
+        cluster
+            .create_topic(&TopicPlan {
+                name: name.to_owned(),
+                replicas,
+                settings,
+            })
+            .await
+            .unwrap();
     };
     // The first commit creates `__consumer_offsets`.
     create("first", BrokerId(1)).await;
     commit_as("first", cluster, "first").await;
-    let coordinator = BrokerId(cluster.topic("__consumer_offsets").await.unwrap().partitions[0].leader.unwrap());
+    let coordinator = BrokerId(
+        cluster
+            .topic("__consumer_offsets")
+            .await
+            .unwrap()
+            .partitions[0]
+            .leader
+            .unwrap(),
+    );
     cluster.delete_topic("first").await.unwrap();
-    let doomed = cluster.brokers().into_iter().find(|broker| *broker != coordinator).unwrap();
-    for name in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY).chain(["forgotten"]) {
-        create(name, if name == "leader-dies" { doomed } else { coordinator }).await;
+    let doomed = cluster
+        .brokers()
+        .into_iter()
+        .find(|broker| *broker != coordinator)
+        .unwrap();
+    for name in PLANTED
+        .map(|(name, _)| name)
+        .into_iter()
+        .chain(HEALTHY)
+        .chain(["forgotten"])
+    {
+        create(
+            name,
+            if name == "leader-dies" {
+                doomed
+            } else {
+                coordinator
+            },
+        )
+        .await;
     }
     let producer: Writer = config(cluster).create().unwrap();
-    (0..=120).rev().for_each(|minutes| send(&producer, "forgotten", 0, clock::wall_ms() - minutes * 60_000));
+    (0..=120).rev().for_each(|minutes| {
+        send(
+            &producer,
+            "forgotten",
+            0,
+            clock::wall_ms() - minutes * 60_000,
+        )
+    });
     producer.flush(PATIENCE).unwrap();
     commit_as("forgotten", cluster, "forgotten").await;
     commit_as("has-old-offsets", cluster, "steady").await;
-    begin_transaction(cluster, "ends-with-marker").commit_transaction(PATIENCE).unwrap();
+    begin_transaction(cluster, "ends-with-marker")
+        .commit_transaction(PATIENCE)
+        .unwrap();
     doomed
 }
 
@@ -220,8 +317,17 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         let mut look = async || {
             tokio::time::sleep(Duration::from_secs(2)).await;
             let view = groups(&nodes, follower).await?;
-            for (group, found) in view.groups.iter().filter_map(|group| Some((group, group.diagnosis.as_ref()?))) {
-                let cause = serde_json::to_string(&found.cause).unwrap().split('"').nth(1).unwrap().to_owned();
+            for (group, found) in view
+                .groups
+                .iter()
+                .filter_map(|group| Some((group, group.diagnosis.as_ref()?)))
+            {
+                let cause = serde_json::to_string(&found.cause)
+                    .unwrap()
+                    .split('"')
+                    .nth(1)
+                    .unwrap()
+                    .to_owned();
                 if !matches!(found.cause, LagCause::Unknown(_)) && group.name != "forgotten" {
                     named.insert((group.name.clone(), cause));
                 }
@@ -238,20 +344,34 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         let transaction = begin_transaction(cluster, "transaction-hangs");
         clients.0.is_planted.store(true, Ordering::Relaxed);
         cluster.inject(&Fault::kill(doomed)).unwrap();
-        let (expected, end) =
-            (PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned())), clock::now() + within);
+        let (expected, end) = (
+            PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned())),
+            clock::now() + within,
+        );
         let (view, named) = until("all causes", 2 * within, async || {
-            look().await.filter(|(_, named)| expected.iter().all(|one| named.contains(one)) || end < clock::now())
+            look().await.filter(|(_, named)| {
+                expected.iter().all(|one| named.contains(one)) || end < clock::now()
+            })
         })
         .await;
-        println!("{}", nodes.run_expecting(follower, &["groups"], 0).await.stdout);
+        println!(
+            "{}",
+            nodes.run_expecting(follower, &["groups"], 0).await.stdout
+        );
         for (group, _) in PLANTED {
-            println!("{}", nodes.run_expecting(follower, &["groups", group], 0).await.stdout);
+            println!(
+                "{}",
+                nodes
+                    .run_expecting(follower, &["groups", group], 0)
+                    .await
+                    .stdout
+            );
         }
         assert_eq!(named, expected.into());
         let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
         for name in HEALTHY {
-            // Without the right to read records, and without having seen the members, Tanist cannot know these.
+            // Without the right to read records, and without having seen the members, Tanist cannot
+            // know these.
             let missing = match name {
                 "ends-with-marker" => Some(MissingEvidence::MayBeTransactions),
                 "has-old-offsets" => Some(MissingEvidence::MayHaveLeftTopic),
@@ -264,32 +384,71 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
             );
         }
         for name in ["member-hangs", "member-is-slow"] {
-            assert_eq!(group(name).diagnosis.as_ref().unwrap().member.as_ref().unwrap().name, "app-2");
+            assert_eq!(
+                group(name)
+                    .diagnosis
+                    .as_ref()
+                    .unwrap()
+                    .member
+                    .as_ref()
+                    .unwrap()
+                    .name,
+                "app-2"
+            );
         }
         let lag = group("forgotten").progress.lag.time;
-        assert!(lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12), "{lag:?}");
+        assert!(
+            lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12),
+            "{lag:?}"
+        );
         let alerts = nodes.run_command(follower, &["status"]).await.stdout;
-        assert!(alerts.contains("group forgotten has stopped") && alerts.contains("will soon delete"), "{alerts}");
+        assert!(
+            alerts.contains("group forgotten has stopped") && alerts.contains("will soon delete"),
+            "{alerts}"
+        );
 
         let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
-        admin.delete_groups(&["forgotten"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+        admin
+            .delete_groups(&["forgotten"], &AdminOptions::new())
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
         until("the deleted group to disappear", PATIENCE, async || {
             let answer = nodes.run_command(follower, &["groups", "forgotten"]).await;
-            (answer.exit_code == 1 && (answer.stdout + &answer.stderr).contains("may have been deleted")).then_some(())
+            (answer.exit_code == 1
+                && (answer.stdout + &answer.stderr).contains("may have been deleted"))
+            .then_some(())
         })
         .await;
         // The other tests share the cluster.
         drop((clients, transaction));
-        for name in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY).chain(["forgotten"]) {
+        for name in PLANTED
+            .map(|(name, _)| name)
+            .into_iter()
+            .chain(HEALTHY)
+            .chain(["forgotten"])
+        {
             cluster.delete_topic(name).await.unwrap();
         }
     });
 }
 
-/// Runs a consumer that commits what it has read from some partitions, until the test is over or `ends` is planted.
-fn read_and_commit(cluster: &Cluster, phase: &Arc<Phase>, group: &str, topic: &str, committed: Range<i32>, ends: bool) {
+/// Runs a consumer that commits what it has read from some partitions, until the test is over or
+/// `ends` is planted.
+fn read_and_commit(
+    cluster: &Cluster,
+    phase: &Arc<Phase>,
+    group: &str,
+    topic: &str,
+    committed: Range<i32>,
+    ends: bool,
+) {
     let mut config = config(cluster);
-    config.set("group.id", group).set("auto.offset.reset", "earliest").set("enable.auto.offset.store", "false");
+    config
+        .set("group.id", group)
+        .set("auto.offset.reset", "earliest")
+        .set("enable.auto.offset.store", "false");
     let consumer: BaseConsumer = config.create().unwrap();
     consumer.subscribe(&[topic]).unwrap();
     let mut running = Some(consumer);
@@ -297,7 +456,10 @@ fn read_and_commit(cluster: &Cluster, phase: &Arc<Phase>, group: &str, topic: &s
         running.take_if(|_| is_planted && ends);
         let Some(consumer) = &running else { return };
         while let Some(record) = consumer.poll(Duration::ZERO) {
-            if let Some(record) = record.ok().filter(|record| committed.contains(&record.partition())) {
+            if let Some(record) = record
+                .ok()
+                .filter(|record| committed.contains(&record.partition()))
+            {
                 // It fails during a rebalance, and the next one makes up for it.
                 let _ = consumer.store_offset_from_message(&record);
             }
@@ -309,19 +471,32 @@ fn read_and_commit(cluster: &Cluster, phase: &Arc<Phase>, group: &str, topic: &s
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn groups_keep_up_only_with_evidence_for_each_partition() {
-    const TOPICS: [&str; 5] = ["shop-orders", "shop-refunds", "mails", "emptied", "one-mail"];
+    const TOPICS: [&str; 5] = [
+        "shop-orders",
+        "shop-refunds",
+        "mails",
+        "emptied",
+        "one-mail",
+    ];
     with_testbed(async |testbed| {
         let (cluster, clients) = (&testbed.cluster, Clients(Arc::default()));
         for name in TOPICS {
-            cluster.create_topic(&TopicPlan::led_by(name, BrokerId(1), 2, &cluster.brokers())).await.unwrap();
+            cluster
+                .create_topic(&TopicPlan::led_by(name, BrokerId(1), 2, &cluster.brokers()))
+                .await
+                .unwrap();
         }
         let producer: Writer = config(cluster).create().unwrap();
         let write = |topic, partitions: Range<i32>, count| {
-            partitions
-                .for_each(|partition| (0..count).for_each(|_| send(&producer, topic, partition, clock::wall_ms())));
+            partitions.for_each(|partition| {
+                (0..count).for_each(|_| send(&producer, topic, partition, clock::wall_ms()))
+            });
             producer.flush(PATIENCE).unwrap();
         };
-        TOPICS.into_iter().take(3).for_each(|topic| write(topic, 0..2, 5));
+        TOPICS
+            .into_iter()
+            .take(3)
+            .for_each(|topic| write(topic, 0..2, 5));
         write("emptied", 0..1, 4000);
         write("one-mail", 0..1, 1);
         commit_as("lost", cluster, "emptied").await;
@@ -329,7 +504,10 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
         let mut end = TopicPartitionList::new();
         end.add_partition_offset("emptied", 0, Offset::End).unwrap();
-        admin.delete_records(&end, &AdminOptions::new()).await.unwrap();
+        admin
+            .delete_records(&end, &AdminOptions::new())
+            .await
+            .unwrap();
         for (group, topic, committed, ends) in [
             ("shop", "shop-orders", 0..2, false),
             ("shop", "shop-refunds", 0..2, true),
@@ -358,21 +536,48 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         };
         says("groups shop", "shop keeps up").await;
         says("groups sender", "sender keeps up").await;
-        says("groups half", "shop-orders-1 rdkafka, never committed unknown").await;
+        says(
+            "groups half",
+            "shop-orders-1 rdkafka, never committed unknown",
+        )
+        .await;
         says("groups never", "Tanist cannot tell how far never is behind").await;
-        says("groups --topic emptied", "Kafka has deleted 4000 records of emptied").await;
+        says(
+            "groups --topic emptied",
+            "Kafka has deleted 4000 records of emptied",
+        )
+        .await;
 
         clients.0.is_planted.store(true, Ordering::Relaxed);
-        says("groups sender", "sender has no members, and no records wait").await;
+        says(
+            "groups sender",
+            "sender has no members, and no records wait",
+        )
+        .await;
         write("shop-refunds", 0..2, 4);
         write("mails", 0..2, 1);
-        says("groups --topic shop-refunds", "Start the consumer of this topic, which has 8 records to read").await;
+        says(
+            "groups --topic shop-refunds",
+            "Start the consumer of this topic, which has 8 records to read",
+        )
+        .await;
         says("groups sender", "the group has had no members since").await;
         let view = groups(&nodes, follower).await.unwrap();
-        assert_ne!(view.groups.iter().find(|group| group.name == "one").unwrap().standing(), Standing::KeepsUp);
+        assert_ne!(
+            view.groups
+                .iter()
+                .find(|group| group.name == "one")
+                .unwrap()
+                .standing(),
+            Standing::KeepsUp
+        );
 
         commit_as("sender", cluster, "mails").await;
-        says("groups sender", "its offsets went back, to read 5 records of mails again").await;
+        says(
+            "groups sender",
+            "its offsets went back, to read 5 records of mails again",
+        )
+        .await;
         // The other tests share the cluster.
         drop(clients);
         for name in TOPICS {
@@ -391,8 +596,11 @@ async fn commit_for_many_groups(broker: SocketAddr) {
     let commit = async |first| {
         let mut stream = TcpStream::connect(broker).await.unwrap();
         for group in (first..GROUPS).step_by(CONNECTIONS) {
-            let partitions = (group * COMMITS_PER_GROUP..(group + 1) * COMMITS_PER_GROUP)
-                .map(|number| OffsetCommitRequestPartition::default().with_partition_index(number % REAL_PARTITIONS));
+            let partitions =
+                (group * COMMITS_PER_GROUP..(group + 1) * COMMITS_PER_GROUP).map(|number| {
+                    OffsetCommitRequestPartition::default()
+                        .with_partition_index(number % REAL_PARTITIONS)
+                });
             let topic = OffsetCommitRequestTopic::default().with_name(topic_name("large"));
             let request = OffsetCommitRequest::default()
                 .with_group_id(GroupId(StrBytes::from_string(format!("group-{group:04}"))))
@@ -403,13 +611,22 @@ async fn commit_for_many_groups(broker: SocketAddr) {
     join_all((0..).take(CONNECTIONS).map(commit)).await;
 }
 
-/// Sends the requests that the logs of 200,000 partitions need. Returns the sum of their response times.
+/// Sends the requests that the logs of 200,000 partitions need. Returns the sum of their response
+/// times.
 async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
     let peer = Endpoint::new(broker.ip().to_string(), broker.port());
-    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly)).await.unwrap();
+    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap();
     let mut busy = Duration::ZERO;
-    for point in [LogPoint::Start, LogPoint::LastStable, LogPoint::HighWatermark] {
-        let points: Vec<_> = (0..REAL_PARTITIONS).map(|number| (TopicPartition::new("large", number), point)).collect();
+    for point in [
+        LogPoint::Start,
+        LogPoint::LastStable,
+        LogPoint::HighWatermark,
+    ] {
+        let points: Vec<_> = (0..REAL_PARTITIONS)
+            .map(|number| (TopicPartition::new("large", number), point))
+            .collect();
         for _ in 0..200_000 / REAL_PARTITIONS {
             let answer = connection.look_up(&points, PATIENCE).await.unwrap();
             assert_eq!(answer.body.len(), points.len());
@@ -424,21 +641,39 @@ async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
 fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
     with_testbed(async |_testbed| {
         let (kraft_mode, authorization) = (KraftMode::Combined, Authorization::Acls);
-        let cluster =
-            Cluster::start(ClusterOptions { brokers: 1, kraft_mode, authorization, ..ClusterOptions::default() });
+        let cluster = Cluster::start(ClusterOptions {
+            brokers: 1,
+            kraft_mode,
+            authorization,
+            ..ClusterOptions::default()
+        });
         let cluster = cluster.await.unwrap();
         let partitions = usize::try_from(REAL_PARTITIONS).unwrap();
-        cluster.create_topic(&TopicPlan::led_by("large", BrokerId(1), partitions, &[])).await.unwrap();
+        cluster
+            .create_topic(&TopicPlan::led_by("large", BrokerId(1), partitions, &[]))
+            .await
+            .unwrap();
         commit_as("group-0000", &cluster, "large").await;
-        let broker = cluster.direct_broker_address(BrokerId(1), Listener::Clients).unwrap();
+        let broker = cluster
+            .direct_broker_address(BrokerId(1), Listener::Clients)
+            .unwrap();
         commit_for_many_groups(broker).await;
-        println!("the logs of 200,000 partitions: {:?}", look_up_200_000_logs(broker).await);
+        println!(
+            "the logs of 200,000 partitions: {:?}",
+            look_up_200_000_logs(broker).await
+        );
         let folder = tempfile::tempdir().unwrap();
-        let nodes = TestTrio::begin(Trio::prepare(&cluster, folder.path(), options("observe")).unwrap(), folder).await;
+        let nodes = TestTrio::begin(
+            Trio::prepare(&cluster, folder.path(), options("observe")).unwrap(),
+            folder,
+        )
+        .await;
         let next = async |last: u64| {
             until("a reading of the groups", 3 * PATIENCE, async || {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                groups(&nodes, 1).await.filter(|view| last < view.read_wall_ms)
+                groups(&nodes, 1)
+                    .await
+                    .filter(|view| last < view.read_wall_ms)
             })
             .await
         };
@@ -448,13 +683,18 @@ fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
         assert!(first.cost.requests < 120);
 
         // The user may no longer describe groups whose names begin with `group-9`.
-        let denial = allow("User:ANONYMOUS", 3, "group-9", 8).with_resource_pattern_type(4).with_permission_type(2);
+        let denial = allow("User:ANONYMOUS", 3, "group-9", 8)
+            .with_resource_pattern_type(4)
+            .with_permission_type(2);
         create_acls(cluster.controller_addresses()[0], vec![denial]).await;
         let second = next(first.read_wall_ms).await;
         let pause = Duration::from_millis(second.read_wall_ms - first.read_wall_ms);
         println!("{pause:?} later: {:?}", second.cost);
         assert!(20 * first.cost.busiest_broker <= pause);
         let answer = nodes.run_expecting(1, &["groups"], 0).await.stdout;
-        assert!(answer.contains("Kafka hides 1000 groups from Tanist"), "{answer}");
+        assert!(
+            answer.contains("Kafka hides 1000 groups from Tanist"),
+            "{answer}"
+        );
     });
 }

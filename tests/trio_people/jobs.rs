@@ -18,18 +18,32 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
     let mut check = |asked: &str, answer: &str, words: &[&str]| {
         println!("$ {asked}\n{answer}");
         let missing = words.iter().filter(|word| !answer.contains(**word));
-        mistakes.extend(missing.map(|word| format!("{word:?} is missing in the answer to {asked}")));
+        mistakes
+            .extend(missing.map(|word| format!("{word:?} is missing in the answer to {asked}")));
     };
     for (question, _, words) in jobs {
         let answer = nodes.run_command(id, &["ask", question]).await;
         check(question, &(answer.stdout + &answer.stderr), words);
     }
     let config = nodes.trio.config(id).unwrap().display().to_string();
-    let calls = json!(jobs.iter().map(|(_, (tool, arguments), _)| json!([tool, arguments])).collect::<Vec<_>>());
-    match use_tools(&[env!("CARGO_BIN_EXE_tanist"), "mcp", "--config", &config], &calls).await {
+    let calls = json!(
+        jobs.iter()
+            .map(|(_, (tool, arguments), _)| json!([tool, arguments]))
+            .collect::<Vec<_>>()
+    );
+    match use_tools(
+        &[env!("CARGO_BIN_EXE_tanist"), "mcp", "--config", &config],
+        &calls,
+    )
+    .await
+    {
         Ok(used) => {
             for ((_, call, words), answer) in jobs.iter().zip(used["answers"].as_array().unwrap()) {
-                check(&format!("{call:?}"), answer["text"].as_str().unwrap(), words);
+                check(
+                    &format!("{call:?}"),
+                    answer["text"].as_str().unwrap(),
+                    words,
+                );
             }
         }
         Err(reason) => skip("the same questions through an assistant", &reason),
@@ -44,12 +58,36 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
         nodes,
         follower,
         &[
-            (ask("is everything all right?"), ("status", json!({})), &["clients can use all partitions"]),
-            (ask("may I restart b2?"), ("restart_check", json!({ "broker": "2" })), &["yes, b2 may be restarted now"]),
-            (ask("why does b1 lead so much?"), ("why", json!({ "question": "b1" })), &["b1 leads "]),
-            (ask("what if b3 fails?"), ("whatif", json!({ "failed": "b3" })), &["no topic stops"]),
-            (ask("which settings are dangerous?"), ("advise", json!({})), &["would help most"]),
-            (ask("how full are the disks?"), ("capacity", json!({})), &[name, "present traffic"]),
+            (
+                ask("is everything all right?"),
+                ("status", json!({})),
+                &["clients can use all partitions"],
+            ),
+            (
+                ask("may I restart b2?"),
+                ("restart_check", json!({ "broker": "2" })),
+                &["yes, b2 may be restarted now"],
+            ),
+            (
+                ask("why does b1 lead so much?"),
+                ("why", json!({ "question": "b1" })),
+                &["b1 leads "],
+            ),
+            (
+                ask("what if b3 fails?"),
+                ("whatif", json!({ "failed": "b3" })),
+                &["no topic stops"],
+            ),
+            (
+                ask("which settings are dangerous?"),
+                ("advise", json!({})),
+                &["would help most"],
+            ),
+            (
+                ask("how full are the disks?"),
+                ("capacity", json!({})),
+                &[name, "present traffic"],
+            ),
             (
                 ask("when are the disks full with 3 times the traffic?"),
                 ("capacity", json!({ "times": "3" })),
@@ -74,47 +112,94 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
                 ("suggest_change", json!({ "change": weeks })),
                 &["grows from", "arrive"],
             ),
-            (ask("take b3 out of service"), ("suggest_change", json!({ "change": "drain b3" })), &["Add brokers"]),
-            (ask("is peeple-1 healthy?"), ("partitions", json!({ "topic": "peeple-1" })), &[name]),
+            (
+                ask("take b3 out of service"),
+                ("suggest_change", json!({ "change": "drain b3" })),
+                &["Add brokers"],
+            ),
+            (
+                ask("is peeple-1 healthy?"),
+                ("partitions", json!({ "topic": "peeple-1" })),
+                &[name],
+            ),
         ],
     )
     .await;
     for (question, word) in [
-        ("protect TOPIC against the loss of a zone", "With three replicas"),
-        ("three times the traffic on Monday", "tanist capacity --times 3"),
+        (
+            "protect TOPIC against the loss of a zone",
+            "With three replicas",
+        ),
+        (
+            "three times the traffic on Monday",
+            "tanist capacity --times 3",
+        ),
         ("delete topic TOPIC", "kafka-topics.sh"),
     ] {
-        let answer = nodes.run_command(follower, &["ask", &ask(question)]).await.stdout;
+        let answer = nodes
+            .run_command(follower, &["ask", &ask(question)])
+            .await
+            .stdout;
         println!("{question}\n{answer}");
         assert!(answer.contains(word), "{question}: {answer}");
     }
 }
 
 /// While no follower can copy from b1, which leads all partitions of the topic.
-async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, follower: u8, name: &str) {
+async fn ask_while_followers_are_cut_off(
+    testbed: &Testbed,
+    nodes: &TestTrio,
+    follower: u8,
+    name: &str,
+) {
     let ask = |question: &str| question.replace("TOPIC", name);
     let at = testbed.cluster.inject(&followers_cut_off()).unwrap();
     // The last record of the load may have reached one follower, which would then not be behind.
     let probe = Probe::new(testbed.cluster.bootstrap(Listener::Clients), name, 3);
-    assert!(probe.first_success(Acks::Leader, at, PATIENCE).await.worst().is_some(), "b1 must accept records");
+    assert!(
+        probe
+            .first_success(Acks::Leader, at, PATIENCE)
+            .await
+            .worst()
+            .is_some(),
+        "b1 must accept records"
+    );
     until("the impact in the status", PATIENCE, async || {
-        nodes.run_command(follower, &["status"]).await.stdout.contains("NOW: ").then_some(())
+        nodes
+            .run_command(follower, &["status"])
+            .await
+            .stdout
+            .contains("NOW: ")
+            .then_some(())
     })
     .await;
     do_jobs(
         nodes,
         follower,
         &[
-            (ask("is everything all right?"), ("status", json!({})), &["NOW: ", name, "other brokers do not"]),
-            (ask("may I restart b1?"), ("restart_check", json!({ "broker": "b1" })), &["yes, b1 may be restarted now"]),
-            (ask("what if b1 fails?"), ("whatif", json!({ "failed": "b1" })), &["writes again then"]),
+            (
+                ask("is everything all right?"),
+                ("status", json!({})),
+                &["NOW: ", name, "other brokers do not"],
+            ),
+            (
+                ask("may I restart b1?"),
+                ("restart_check", json!({ "broker": "b1" })),
+                &["yes, b1 may be restarted now"],
+            ),
+            (
+                ask("what if b1 fails?"),
+                ("whatif", json!({ "failed": "b1" })),
+                &["writes again then"],
+            ),
         ],
     )
     .await;
     testbed.cluster.heal(&followers_cut_off()).unwrap();
     until("the end of the impact", PATIENCE, async || {
         let text = nodes.run_command(follower, &["status"]).await.stdout;
-        text.contains("clients can use all partitions").then_some(())
+        text.contains("clients can use all partitions")
+            .then_some(())
     })
     .await;
 }
@@ -123,7 +208,12 @@ async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, fo
 async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, name: &str) {
     let ask = |question: &str| question.replace("TOPIC", name);
     until("the group billing", PATIENCE, async || {
-        groups(nodes, follower).await?.groups.iter().any(|group| group.topics.contains(name)).then_some(())
+        groups(nodes, follower)
+            .await?
+            .groups
+            .iter()
+            .any(|group| group.topics.contains(name))
+            .then_some(())
     })
     .await;
     testbed.kill_victim();
@@ -133,22 +223,46 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
         (status.contains("other brokers lead") && events.contains("b1 is down")).then_some(())
     })
     .await;
-    let report = nodes.run_expecting(follower, &["report", "--since", "10m", "-o", "json"], 0).await.json().unwrap();
+    let report = nodes
+        .run_expecting(follower, &["report", "--since", "10m", "-o", "json"], 0)
+        .await
+        .json()
+        .unwrap();
     let incident = format!("inc-{}", report["incidents"]["incidents"][0]["id"]);
     do_jobs(
         nodes,
         follower,
         &[
-            (ask("is everything all right?"), ("status", json!({})), &["b1 has crashed", "2 of 3 brokers reachable"]),
-            (ask("may I restart b2?"), ("restart_check", json!({ "broker": "b2" })), &["NO, do not restart b2 now"]),
-            (ask("why b1?"), ("why", json!({ "question": "b1" })), &["impact: ", "new leaders: "]),
+            (
+                ask("is everything all right?"),
+                ("status", json!({})),
+                &["b1 has crashed", "2 of 3 brokers reachable"],
+            ),
+            (
+                ask("may I restart b2?"),
+                ("restart_check", json!({ "broker": "b2" })),
+                &["NO, do not restart b2 now"],
+            ),
+            (
+                ask("why b1?"),
+                ("why", json!({ "question": "b1" })),
+                &["impact: ", "new leaders: "],
+            ),
             (
                 ask("what happened in the last 10 minutes?"),
                 ("events", json!({ "since": "10 min ago" })),
                 &["b1 is down"],
             ),
-            (ask("who reads TOPIC?"), ("groups", json!({ "topic": name })), &["billing"]),
-            (format!("why {incident}?"), ("why", json!({ "question": incident })), &["consumer groups: billing"]),
+            (
+                ask("who reads TOPIC?"),
+                ("groups", json!({ "topic": name })),
+                &["billing"],
+            ),
+            (
+                format!("why {incident}?"),
+                ("why", json!({ "question": incident })),
+                &["consumer groups: billing"],
+            ),
             (
                 ask("who led TOPIC-0 1 second ago?"),
                 ("why", json!({ "question": ask("TOPIC-0 1 s ago") })),

@@ -1,5 +1,5 @@
-//! Tests of operator commands and of failures of the trio itself, with three real Tanist nodes and a real Kafka
-//! cluster.
+//! Tests of operator commands and of failures of the trio itself, with three real Tanist nodes and
+//! a real Kafka cluster.
 //!
 //! All tests share one cluster (`testbed`). Each has its own trio and topic.
 #![cfg(test)]

@@ -7,10 +7,14 @@ use crate::test_trio::{TestTrio, is_done, options};
 use crate::testbed::{BEFORE_KAFKA, PATIENCE, until, with_testbed};
 
 async fn await_no_quorum(nodes: &TestTrio, id: u8) -> String {
-    until("the node to report that it has no quorum", PATIENCE, async || {
-        let output = nodes.run_command(id, &["status"]).await;
-        (output.exit_code == 5).then_some(output.stdout)
-    })
+    until(
+        "the node to report that it has no quorum",
+        PATIENCE,
+        async || {
+            let output = nodes.run_command(id, &["status"]).await;
+            (output.exit_code == 5).then_some(output.stdout)
+        },
+    )
     .await
 }
 
@@ -23,16 +27,25 @@ fn leader_without_peers_does_not_act_and_catches_up_later() {
         let (cut, other) = nodes.await_ready().await;
         nodes.trio.set_peer_links(cut, Gate::Cut);
         println!("cut off:\n{}", await_no_quorum(&nodes, cut).await);
-        nodes.run_expecting(cut, &["pause", "--reason", "no quorum"], 5).await;
+        nodes
+            .run_expecting(cut, &["pause", "--reason", "no quorum"], 5)
+            .await;
         let next = nodes.another_leads(other, cut).await;
         let known = nodes.records(cut).await.len();
         let fault = testbed.freeze_victim();
         let took = testbed.recovered(&topic, fault).await;
         println!("one of three cut off: acks=all after {took:?}");
-        assert!(took < BEFORE_KAFKA, "the other two nodes must act: {took:?}");
+        assert!(
+            took < BEFORE_KAFKA,
+            "the other two nodes must act: {took:?}"
+        );
         let done = nodes.await_record(next, "an outcome", is_done).await;
         assert_ne!(done["record"]["written_by"], cut, "{done:#}");
-        assert_eq!(nodes.records(cut).await.len(), known, "a node without peers must not record anything");
+        assert_eq!(
+            nodes.records(cut).await.len(),
+            known,
+            "a node without peers must not record anything"
+        );
         nodes.trio.set_peer_links(cut, Gate::Open);
         nodes.await_same_head(cut, next).await;
         nodes.run_expecting(cut, &["status"], 0).await;
@@ -59,10 +72,20 @@ fn last_node_does_not_act_and_says_why() {
         println!("two of three dead: acks=all after {took:?}");
         assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
-        assert!(before.partitions.iter().zip(&after.partitions).all(|(old, new)| old.replicas == new.replicas));
+        assert!(
+            before
+                .partitions
+                .iter()
+                .zip(&after.partitions)
+                .all(|(old, new)| old.replicas == new.replicas)
+        );
         assert_eq!(nodes.records(leader).await.len(), known);
-        nodes.run_expecting(leader, &["status", "-o", "json"], 5).await;
-        nodes.run_expecting(leader, &["pause", "--reason", "no quorum"], 5).await;
+        nodes
+            .run_expecting(leader, &["status", "-o", "json"], 5)
+            .await;
+        nodes
+            .run_expecting(leader, &["pause", "--reason", "no quorum"], 5)
+            .await;
         nodes.run_expecting(leader, &["audit", "verify"], 0).await;
         std::fs::write(nodes.trio.data_dir(leader).unwrap().join("PAUSE"), "").unwrap();
         until("the file to pause the node", PATIENCE, async || {

@@ -1,4 +1,5 @@
-//! Mode `observe`, the default: Tanist sends nothing to Kafka, and every node answers every command.
+//! Mode `observe`, the default: Tanist sends nothing to Kafka, and every node answers every
+//! command.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +7,8 @@ use std::process::Command;
 use crate::test_trio::{TestTrio, kind, options, verdict};
 use crate::testbed::{BEFORE_KAFKA, VICTIM, until, with_testbed};
 
-/// Commands and their exit status. They change nothing, except for `pause`, which the next command ends.
+/// Commands and their exit status. They change nothing, except for `pause`, which the next command
+/// ends.
 const COMMANDS: &[(&[&str], i32)] = &[
     (&["status"], 0),
     (&["plan", "list"], 0),
@@ -24,48 +26,89 @@ const COMMANDS: &[(&[&str], i32)] = &[
 async fn commands_are_answered(nodes: &TestTrio, id: u8) {
     for (command, status) in COMMANDS {
         let table = nodes.run_expecting(id, command, *status).await;
-        assert!(!table.stdout.trim().is_empty(), "n{id} {command:?} has no output");
+        assert!(
+            !table.stdout.trim().is_empty(),
+            "n{id} {command:?} has no output"
+        );
         let json = [*command, &["-o", "json"]].concat();
-        let answer = nodes.run_expecting(id, &json, *status).await.json().unwrap();
+        let answer = nodes
+            .run_expecting(id, &json, *status)
+            .await
+            .json()
+            .unwrap();
         assert_eq!(answer["version"], 1, "n{id} {command:?}");
         let kind = answer["kind"].as_str().unwrap_or_default().to_owned();
         assert!(answer.get(&kind).is_some(), "n{id} {command:?}: {answer}");
     }
-    let preview = nodes.run_expecting(id, &["change", "create", "payments"], 1).await;
-    assert!(preview.stdout.starts_with("This is only a preview."), "{}", preview.stdout);
+    let preview = nodes
+        .run_expecting(id, &["change", "create", "payments"], 1)
+        .await;
+    assert!(
+        preview.stdout.starts_with("This is only a preview."),
+        "{}",
+        preview.stdout
+    );
     let file = nodes.trio.config(id).unwrap().display().to_string();
-    let checked = nodes.run_expecting(id, &["config", "check", &file], 0).await;
+    let checked = nodes
+        .run_expecting(id, &["config", "check", &file], 0)
+        .await;
     assert!(checked.stdout.contains("good"), "{}", checked.stdout);
     let printed = nodes.run_expecting(id, &["config", "print"], 0).await;
-    assert!(printed.stdout.contains(&format!("id = {id}\n")), "{}", printed.stdout);
+    assert!(
+        printed.stdout.contains(&format!("id = {id}\n")),
+        "{}",
+        printed.stdout
+    );
 }
 
-/// Runs the second verifier, which shares no code with Tanist. Returns whether the export is valid, and the verifier's
-/// output.
+/// Runs the second verifier, which shares no code with Tanist. Returns whether the export is valid,
+/// and the verifier's output.
 fn second_verifier(export: &Path, text: &str) -> (bool, String) {
     std::fs::write(export, text).unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/verify_audit.py");
-    let result = Command::new("python3").arg(script).arg(export).output().unwrap();
+    let result = Command::new("python3")
+        .arg(script)
+        .arg(export)
+        .output()
+        .unwrap();
     let output = [result.stdout, result.stderr].concat();
-    (result.status.success(), String::from_utf8_lossy(&output).into_owned())
+    (
+        result.status.success(),
+        String::from_utf8_lossy(&output).into_owned(),
+    )
 }
 
 async fn only_the_original_export_is_valid(nodes: &TestTrio, id: u8) {
-    let export = nodes.run_expecting(id, &["audit", "export"], 0).await.stdout;
+    let export = nodes
+        .run_expecting(id, &["audit", "export"], 0)
+        .await
+        .stdout;
     let file = nodes.trio.folder().join("export.ndjson");
     let (valid, output) = second_verifier(&file, &export);
     assert!(valid, "{output}");
     println!("second verifier: {output}");
     let lines: Vec<&str> = export.lines().collect();
-    let joined = |lines: &[&str]| lines.iter().map(|line| format!("{line}\n")).collect::<String>();
+    let joined = |lines: &[&str]| {
+        lines
+            .iter()
+            .map(|line| format!("{line}\n"))
+            .collect::<String>()
+    };
     let changed = export.replacen("would_act", "would_ask", 1);
     assert_ne!(changed, export);
     let dropped = joined(&[&lines[..3], &lines[4..]].concat());
     let mut swapped = lines.clone();
     swapped.swap(2, 3);
-    for (change, export) in [("changed", changed), ("dropped", dropped), ("re-ordered", joined(&swapped))] {
+    for (change, export) in [
+        ("changed", changed),
+        ("dropped", dropped),
+        ("re-ordered", joined(&swapped)),
+    ] {
         let (valid, output) = second_verifier(&file, &export);
-        assert!(!valid && output.contains("broken: record"), "{change}: {output}");
+        assert!(
+            !valid && output.contains("broken: record"),
+            "{change}: {output}"
+        );
         println!("{change}: {output}");
     }
 }
@@ -84,7 +127,10 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
         let fault = testbed.kill_victim();
         let took = testbed.recovered(&topic, fault).await;
         println!("observe: acks=all after {took:?}");
-        assert!(BEFORE_KAFKA <= took, "leadership moved before Kafka could fence the broker: {took:?}");
+        assert!(
+            BEFORE_KAFKA <= took,
+            "leadership moved before Kafka could fence the broker: {took:?}"
+        );
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
         for (old, new) in before.partitions.iter().zip(&after.partitions) {
             assert_eq!(old.replicas, new.replicas, "partition {}", new.index);
@@ -98,15 +144,36 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
 
         for id in [leader, follower] {
             let records = nodes.records(id).await;
-            assert!(records.iter().any(|entry| verdict(entry) == Some("would_act")), "n{id}: {records:#?}");
-            let actions = records.iter().filter(|entry| verdict(entry) == Some("act") || kind(entry) == "outcome");
+            assert!(
+                records
+                    .iter()
+                    .any(|entry| verdict(entry) == Some("would_act")),
+                "n{id}: {records:#?}"
+            );
+            let actions = records
+                .iter()
+                .filter(|entry| verdict(entry) == Some("act") || kind(entry) == "outcome");
             assert_eq!(actions.count(), 0, "n{id}");
-            let why = nodes.run_expecting(id, &["why", &format!("b{}", VICTIM.0)], 0).await;
-            assert!(why.stdout.contains("only observed; mode auto would have needed"), "n{id}: {}", why.stdout);
+            let why = nodes
+                .run_expecting(id, &["why", &format!("b{}", VICTIM.0)], 0)
+                .await;
+            assert!(
+                why.stdout
+                    .contains("only observed; mode auto would have needed"),
+                "n{id}: {}",
+                why.stdout
+            );
             let listed = nodes.run_expecting(id, &["audit", "list"], 0).await;
-            assert!(listed.stdout.contains("would start"), "n{id}: {}", listed.stdout);
-            let answer =
-                nodes.run_expecting(id, &["why", &format!("{}-0", topic.name), "-o", "json"], 0).await.json().unwrap();
+            assert!(
+                listed.stdout.contains("would start"),
+                "n{id}: {}",
+                listed.stdout
+            );
+            let answer = nodes
+                .run_expecting(id, &["why", &format!("{}-0", topic.name), "-o", "json"], 0)
+                .await
+                .json()
+                .unwrap();
             assert_eq!(answer["explained"]["found"], "yes", "{answer}");
             until("a valid audit log", crate::testbed::PATIENCE, async || {
                 (nodes.run_command(id, &["audit", "verify"]).await.exit_code == 0).then_some(())

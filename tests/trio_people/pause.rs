@@ -17,9 +17,17 @@ fn paused_trio_acts_only_after_resume() {
         let topic = testbed.topic().await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (leader, follower) = nodes.await_ready().await;
-        nodes.run_expecting(follower, &["pause", "--reason", "a change of cables"], 0).await;
+        nodes
+            .run_expecting(follower, &["pause", "--reason", "a change of cables"], 0)
+            .await;
         let fault = testbed.freeze_victim();
-        nodes.await_record(leader, "a decision that the pause holds back", is_held_by_pause).await;
+        nodes
+            .await_record(
+                leader,
+                "a decision that the pause holds back",
+                is_held_by_pause,
+            )
+            .await;
         assert_eq!(nodes.intents(leader).await, 0);
         let held = fault.elapsed();
         nodes.run_expecting(follower, &["resume"], 0).await;
@@ -41,7 +49,13 @@ fn pause_file_on_one_node_pauses_the_trio() {
         std::fs::write(&file, "").unwrap();
         await_paused(&nodes, leader, true).await;
         let fault = testbed.freeze_victim();
-        nodes.await_record(leader, "a decision that the pause holds back", is_held_by_pause).await;
+        nodes
+            .await_record(
+                leader,
+                "a decision that the pause holds back",
+                is_held_by_pause,
+            )
+            .await;
         let refused = nodes.run_expecting(leader, &["resume"], 4).await;
         assert!(refused.stdout.contains("PAUSE"), "{}", refused.stdout);
         assert_eq!(nodes.intents(leader).await, 0);
@@ -58,31 +72,57 @@ fn pause_file_on_one_node_pauses_the_trio() {
 fn undo_restores_the_recorded_replica_order() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;
-        let nodes = TestTrio::open(testbed, options("auto").with_setting("act.failback_after", "\"1h\"")).await;
+        let nodes = TestTrio::open(
+            testbed,
+            options("auto").with_setting("act.failback_after", "\"1h\""),
+        )
+        .await;
         let (leader, follower) = nodes.await_ready().await;
         let fault = testbed.freeze_victim();
-        println!("undo: acks=all after {:?}", testbed.recovered(&topic, fault).await);
+        println!(
+            "undo: acks=all after {:?}",
+            testbed.recovered(&topic, fault).await
+        );
         let done = nodes.await_record(leader, "an outcome", is_done).await;
-        let incident = format!("inc-{}", done["record"]["incident"].as_u64().unwrap_or_else(|| panic!("{done:#}")));
+        let incident = format!(
+            "inc-{}",
+            done["record"]["incident"]
+                .as_u64()
+                .unwrap_or_else(|| panic!("{done:#}"))
+        );
         testbed.heal().await;
-        testbed.cluster.await_in_sync(&topic.name, PATIENCE).await.unwrap();
+        testbed
+            .cluster
+            .await_in_sync(&topic.name, PATIENCE)
+            .await
+            .unwrap();
         let moved = testbed.cluster.topic(&topic.name).await.unwrap();
-        assert!(moved.partitions.iter().all(|partition| partition.leader != Some(VICTIM.0)), "{moved:?}");
+        assert!(
+            moved
+                .partitions
+                .iter()
+                .all(|partition| partition.leader != Some(VICTIM.0)),
+            "{moved:?}"
+        );
         let output = until("the undo to succeed", PATIENCE, async || {
             let output = nodes.run_command(follower, &["undo", &incident]).await;
             (output.exit_code == 0).then_some(output)
         })
         .await;
         println!("undo {incident}: {}", output.stdout);
-        until("the recorded replica order and leaders", PATIENCE, async || {
-            let current = testbed.cluster.topic(&topic.name).await.ok()?;
-            let restored = current
-                .partitions
-                .iter()
-                .zip(&topic.partitions)
-                .all(|(new, old)| new.replicas == old.replicas && new.leader == old.leader);
-            restored.then_some(())
-        })
+        until(
+            "the recorded replica order and leaders",
+            PATIENCE,
+            async || {
+                let current = testbed.cluster.topic(&topic.name).await.ok()?;
+                let restored = current
+                    .partitions
+                    .iter()
+                    .zip(&topic.partitions)
+                    .all(|(new, old)| new.replicas == old.replicas && new.leader == old.leader);
+                restored.then_some(())
+            },
+        )
         .await;
     });
 }

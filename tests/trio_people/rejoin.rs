@@ -1,5 +1,5 @@
-//! A node that has lost its data directory cannot return under its old ID. With a new ID, it must catch up before it
-//! votes.
+//! A node that has lost its data directory cannot return under its old ID. With a new ID, it must
+//! catch up before it votes.
 
 use std::fs;
 
@@ -30,10 +30,25 @@ async fn replace_certificate(nodes: &TestTrio, lost: u8) {
     let folder = config.parent().unwrap().with_file_name("certificates");
     let hosts = ["localhost"; 4].join(",");
     nodes
-        .run_expecting(lost, &["node", "certificates", "--for", &hosts, "--folder", folder.to_str().unwrap()], 0)
+        .run_expecting(
+            lost,
+            &[
+                "node",
+                "certificates",
+                "--for",
+                &hosts,
+                "--folder",
+                folder.to_str().unwrap(),
+            ],
+            0,
+        )
         .await;
     let text = fs::read_to_string(config).unwrap();
-    fs::write(config, text.replace(&format!("node-{lost}."), &format!("node-{NEW}."))).unwrap();
+    fs::write(
+        config,
+        text.replace(&format!("node-{lost}."), &format!("node-{NEW}.")),
+    )
+    .unwrap();
 }
 
 async fn problems(nodes: &TestTrio, id: u8) -> Option<String> {
@@ -47,16 +62,28 @@ fn wiped_node_can_only_return_under_a_new_id() {
         testbed.topic().await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (leader, lost) = nodes.await_ready().await;
-        let other = NODE_IDS.into_iter().find(|id| ![leader, lost].contains(id)).unwrap();
-        nodes.run_expecting(leader, &["pause", "--reason", "something to remember"], 0).await;
+        let other = NODE_IDS
+            .into_iter()
+            .find(|id| ![leader, lost].contains(id))
+            .unwrap();
+        nodes
+            .run_expecting(leader, &["pause", "--reason", "something to remember"], 0)
+            .await;
         nodes.trio.kill_node(lost).unwrap();
         fs::remove_dir_all(nodes.trio.data_dir(lost).unwrap()).unwrap();
 
         let refused = nodes.run_expecting(lost, &["run"], 2).await;
         assert!(refused.stderr.contains("node rejoin"), "{}", refused.stderr);
         let refused = nodes.run_expecting(lost, &["node", "init"], 1).await;
-        assert!(refused.stderr.contains("new id") && refused.stderr.contains("node rejoin"), "{}", refused.stderr);
-        assert!(!nodes.trio.data_dir(lost).unwrap().exists(), "a refused init must not leave a data directory");
+        assert!(
+            refused.stderr.contains("new id") && refused.stderr.contains("node rejoin"),
+            "{}",
+            refused.stderr
+        );
+        assert!(
+            !nodes.trio.data_dir(lost).unwrap().exists(),
+            "a refused init must not leave a data directory"
+        );
 
         rename(&nodes, lost);
         replace_certificate(&nodes, lost).await;
@@ -65,43 +92,69 @@ fn wiped_node_can_only_return_under_a_new_id() {
         let ready = nodes.run_expecting(lost, &["node", "rejoin"], 0).await;
         assert!(ready.stdout.contains("learner"), "{}", ready.stdout);
         nodes.trio.start_node(lost).unwrap();
-        let waits = until("the new node to wait for its admission", PATIENCE, async || {
-            problems(&nodes, lost).await.filter(|text| text.contains("have not admitted this node"))
-        })
+        let waits = until(
+            "the new node to wait for its admission",
+            PATIENCE,
+            async || {
+                problems(&nodes, lost)
+                    .await
+                    .filter(|text| text.contains("have not admitted this node"))
+            },
+        )
         .await;
         println!("before its admission: {waits}");
-        // Restart one node after the other, as an operator would, so that a majority of the nodes always has the data.
+        // Restart one node after the other, as an operator would, so that a majority of the nodes
+        // always has the data.
         for id in [other, leader] {
             nodes.trio.kill_node(id).unwrap();
             nodes.trio.start_node(id).unwrap();
         }
         let learns = until("the new node to be a learner", PATIENCE, async || {
-            problems(&nodes, other).await.filter(|text| text.contains("is a learner"))
+            problems(&nodes, other)
+                .await
+                .filter(|text| text.contains("is a learner"))
         })
         .await;
         println!("then: {learns}");
-        until("the new node to replace the lost one as a voter", PATIENCE, async || {
-            let (on_old_node, on_new_node) = (problems(&nodes, other).await?, problems(&nodes, lost).await?);
-            ([on_old_node, on_new_node].iter().all(|text| text == "[]")).then_some(())
-        })
+        until(
+            "the new node to replace the lost one as a voter",
+            PATIENCE,
+            async || {
+                let (on_old_node, on_new_node) = (
+                    problems(&nodes, other).await?,
+                    problems(&nodes, lost).await?,
+                );
+                ([on_old_node, on_new_node].iter().all(|text| text == "[]")).then_some(())
+            },
+        )
         .await;
         nodes.await_same_head(lost, other).await;
         let records = nodes.records(lost).await;
-        let has_old_record =
-            records.iter().any(|entry| entry["record"]["body"]["paused"]["reason"] == "something to remember");
+        let has_old_record = records
+            .iter()
+            .any(|entry| entry["record"]["body"]["paused"]["reason"] == "something to remember");
         assert!(has_old_record, "an earlier record is missing: {records:#?}");
 
-        // Without one of the old nodes, the new node's vote is needed for a majority. A leader transfers its leadership
-        // when it gets SIGTERM.
+        // Without one of the old nodes, the new node's vote is needed for a majority. A leader
+        // transfers its leadership when it gets SIGTERM.
         let stopped = clock::now();
         nodes.trio.signal(leader, Signal::SIGTERM).unwrap();
-        let led_by = until("both remaining nodes to follow a new leader", PATIENCE, async || {
-            let (old, new) =
-                (nodes.status(other).await?["leader"].as_u64()?, nodes.status(lost).await?["leader"].as_u64()?);
-            (old == new && old != u64::from(leader)).then_some(old)
-        })
+        let led_by = until(
+            "both remaining nodes to follow a new leader",
+            PATIENCE,
+            async || {
+                let (old, new) = (
+                    nodes.status(other).await?["leader"].as_u64()?,
+                    nodes.status(lost).await?["leader"].as_u64()?,
+                );
+                (old == new && old != u64::from(leader)).then_some(old)
+            },
+        )
         .await;
-        println!("n{leader} stopped: n{led_by} leads, seen after {:?}", stopped.elapsed());
+        println!(
+            "n{leader} stopped: n{led_by} leads, seen after {:?}",
+            stopped.elapsed()
+        );
         nodes.run_expecting(lost, &["resume"], 0).await;
     });
 }

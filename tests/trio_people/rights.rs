@@ -1,4 +1,5 @@
-//! Tanist must report missing Kafka rights before it needs them. The tests use a Kafka cluster with ACLs.
+//! Tanist must report missing Kafka rights before it needs them. The tests use a Kafka cluster with
+//! ACLs.
 
 use std::net::SocketAddr;
 
@@ -23,9 +24,9 @@ const ALL: [Operation; 2] = [Operation::Alter, Operation::Describe];
 
 /// Creates ACLs on the cluster for all users, like `kafka-acls.sh --cluster`.
 async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8]) {
-    let acls = operations
-        .iter()
-        .map(|operation| allow("User:ANONYMOUS", 4, "kafka-cluster", *operation).with_permission_type(permission));
+    let acls = operations.iter().map(|operation| {
+        allow("User:ANONYMOUS", 4, "kafka-cluster", *operation).with_permission_type(permission)
+    });
     // Ask the controller itself. A broker without CLUSTER_ACTION cannot forward the request.
     create_acls(cluster.controller_addresses()[0], acls.collect()).await;
 }
@@ -33,9 +34,13 @@ async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8
 /// Returns the operations that this broker allows to node 1.
 async fn allowed(broker: SocketAddr) -> Vec<Operation> {
     let peer = Endpoint::new(broker.ip().to_string(), broker.port());
-    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly)).await.unwrap();
+    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap();
     let allowed = connection.allowed(PATIENCE).await.unwrap().body;
-    ALL.into_iter().filter(|operation| allowed.may(*operation)).collect()
+    ALL.into_iter()
+        .filter(|operation| allowed.may(*operation))
+        .collect()
 }
 
 /// Restarts node 1 and waits until a problem in its status contains `part`. Returns all problems.
@@ -78,6 +83,9 @@ fn missing_rights_are_reported_before_they_are_needed() {
         println!("without ALTER: {problem}");
         let checkup = nodes.run_expecting(1, &["doctor"], 1).await.stdout;
         assert!(checkup.contains("Grant Alter on the cluster"), "{checkup}");
-        assert!(problem.contains("ALTER") && problem.contains("act.mode"), "{problem}");
+        assert!(
+            problem.contains("ALTER") && problem.contains("act.mode"),
+            "{problem}"
+        );
     });
 }

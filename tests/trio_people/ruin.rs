@@ -1,4 +1,5 @@
-//! Damaged nodes: the audit log is lost, the disk is full, or the settings name another Kafka cluster.
+//! Damaged nodes: the audit log is lost, the disk is full, or the settings name another Kafka
+//! cluster.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -18,7 +19,9 @@ fn lost_audit_log_is_restored_from_other_nodes() {
         let nodes = TestTrio::open(testbed, options("observe")).await;
         let (leader, follower) = nodes.await_ready_without_topic().await;
         for reason in ["one", "two", "three"] {
-            nodes.run_expecting(leader, &["pause", "--reason", reason], 0).await;
+            nodes
+                .run_expecting(leader, &["pause", "--reason", reason], 0)
+                .await;
             nodes.run_expecting(leader, &["resume"], 0).await;
         }
         nodes.await_same_head(follower, leader).await;
@@ -28,8 +31,14 @@ fn lost_audit_log_is_restored_from_other_nodes() {
         fs::remove_dir_all(&audit).unwrap();
         nodes.trio.start_node(follower).unwrap();
         nodes.await_same_head(follower, leader).await;
-        let original = nodes.run_expecting(leader, &["audit", "export"], 0).await.stdout;
-        let restored = nodes.run_expecting(follower, &["audit", "export"], 0).await.stdout;
+        let original = nodes
+            .run_expecting(leader, &["audit", "export"], 0)
+            .await
+            .stdout;
+        let restored = nodes
+            .run_expecting(follower, &["audit", "export"], 0)
+            .await
+            .stdout;
         assert_eq!(original, restored, "the restored audit log differs");
     });
 }
@@ -44,12 +53,21 @@ impl Small {
     /// Mounts the file system. The error says why this machine cannot do it.
     fn mount(at: &Path) -> Result<Self, String> {
         fs::create_dir_all(at).unwrap();
-        let output = Command::new("mount").args(["-t", "tmpfs", "-o", "size=96m", "tanist-test"]).arg(at).output();
+        let output = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=96m", "tanist-test"])
+            .arg(at)
+            .output();
         let output = output.map_err(|error| format!("cannot run mount: {error}"))?;
         if !output.status.success() {
-            return Err(format!("cannot mount a small tmpfs: {}", String::from_utf8_lossy(&output.stderr).trim()));
+            return Err(format!(
+                "cannot mount a small tmpfs: {}",
+                String::from_utf8_lossy(&output.stderr).trim()
+            ));
         }
-        Ok(Self { mount: at.to_owned(), ballast: at.join("ballast") })
+        Ok(Self {
+            mount: at.to_owned(),
+            ballast: at.join("ballast"),
+        })
     }
 
     fn fill(&self) {
@@ -95,7 +113,10 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
         let fault = testbed.freeze_victim();
         let took = testbed.recovered(&topic, fault).await;
         println!("one disk of three full: acks=all after {took:?}");
-        assert!(took < BEFORE_KAFKA, "the other two nodes must act: {took:?}");
+        assert!(
+            took < BEFORE_KAFKA,
+            "the other two nodes must act: {took:?}"
+        );
         nodes.await_record(1, "an outcome", is_done).await;
         until("the node to report its full disk", PATIENCE, async || {
             let log = nodes.trio.log_tail(3);
@@ -131,11 +152,23 @@ fn tanist_reports_a_wrong_cluster_and_decides_nothing() {
         let nodes = TestTrio::open(testbed, options).await;
         let leader = nodes.trio.await_leader(PATIENCE).await.unwrap();
         let real = testbed.cluster.cluster_id();
-        let problem = until("a problem that names both clusters and the setting", PATIENCE, async || {
-            let problems = nodes.status(leader).await?["problems"].as_array()?.clone();
-            let named = |problem: &&str| [ANOTHER, real, "bootstrap.servers"].iter().all(|word| problem.contains(word));
-            problems.iter().filter_map(|problem| problem.as_str()).find(named).map(ToOwned::to_owned)
-        })
+        let problem = until(
+            "a problem that names both clusters and the setting",
+            PATIENCE,
+            async || {
+                let problems = nodes.status(leader).await?["problems"].as_array()?.clone();
+                let named = |problem: &&str| {
+                    [ANOTHER, real, "bootstrap.servers"]
+                        .iter()
+                        .all(|word| problem.contains(word))
+                };
+                problems
+                    .iter()
+                    .filter_map(|problem| problem.as_str())
+                    .find(named)
+                    .map(ToOwned::to_owned)
+            },
+        )
         .await;
         println!("another cluster: {problem}");
         let before = testbed.cluster.topic(&topic.name).await.unwrap();
@@ -143,8 +176,17 @@ fn tanist_reports_a_wrong_cluster_and_decides_nothing() {
         let took = testbed.recovered(&topic, fault).await;
         assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
-        assert!(before.partitions.iter().zip(&after.partitions).all(|(old, new)| old.replicas == new.replicas));
+        assert!(
+            before
+                .partitions
+                .iter()
+                .zip(&after.partitions)
+                .all(|(old, new)| old.replicas == new.replicas)
+        );
         let records = nodes.records(leader).await;
-        assert!(records.iter().all(|entry| verdict(entry).is_none()), "Tanist must not decide anything: {records:#?}");
+        assert!(
+            records.iter().all(|entry| verdict(entry).is_none()),
+            "Tanist must not decide anything: {records:#?}"
+        );
     });
 }

@@ -27,12 +27,21 @@ pub(crate) fn options(mode: &str) -> TrioOptions {
 impl TestTrio {
     pub(crate) async fn open(testbed: &Testbed, options: TrioOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let trio = Trio::start(&testbed.cluster, folder.path(), options).await.unwrap();
-        Self { trio, _folder: folder }
+        let trio = Trio::start(&testbed.cluster, folder.path(), options)
+            .await
+            .unwrap();
+        Self {
+            trio,
+            _folder: folder,
+        }
     }
 
     /// Starts a trio whose third node has one more line in its settings.
-    pub(crate) async fn open_with_third(testbed: &Testbed, options: TrioOptions, line: &str) -> Self {
+    pub(crate) async fn open_with_third(
+        testbed: &Testbed,
+        options: TrioOptions,
+        line: &str,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let trio = Trio::prepare(&testbed.cluster, folder.path(), options).unwrap();
         let config = trio.config(3).unwrap();
@@ -43,7 +52,10 @@ impl TestTrio {
 
     /// Initialises and starts the nodes of a prepared trio.
     pub(crate) async fn begin(trio: Trio, folder: TempDir) -> Self {
-        let nodes = Self { trio, _folder: folder };
+        let nodes = Self {
+            trio,
+            _folder: folder,
+        };
         for id in NODE_IDS {
             nodes.run_expecting(id, &["node", "init"], 0).await;
             nodes.trio.start_node(id).unwrap();
@@ -53,23 +65,39 @@ impl TestTrio {
 
     pub(crate) async fn run_command(&self, id: u8, command: &[&str]) -> CommandOutput {
         let output = self.trio.run_command(id, command).await.unwrap();
-        assert!(!output.stderr.contains("panicked"), "{command:?}: {}", output.stderr);
+        assert!(
+            !output.stderr.contains("panicked"),
+            "{command:?}: {}",
+            output.stderr
+        );
         output
     }
 
     /// Runs a command that must exit with this status.
-    pub(crate) async fn run_expecting(&self, id: u8, command: &[&str], status: i32) -> CommandOutput {
+    pub(crate) async fn run_expecting(
+        &self,
+        id: u8,
+        command: &[&str],
+        status: i32,
+    ) -> CommandOutput {
         let output = self.run_command(id, command).await;
-        assert_eq!(output.exit_code, status, "n{id} {command:?}: {}{}", output.stdout, output.stderr);
+        assert_eq!(
+            output.exit_code, status,
+            "n{id} {command:?}: {}{}",
+            output.stdout, output.stderr
+        );
         output
     }
 
     pub(crate) async fn status(&self, id: u8) -> Option<Value> {
-        self.trio.status(id).await.map(|answer| answer["status"].clone())
+        self.trio
+            .status(id)
+            .await
+            .map(|answer| answer["status"].clone())
     }
 
-    /// Waits until the trio has a leader, all nodes can reach all brokers, and the victim leads partitions. Returns the
-    /// leader and a follower.
+    /// Waits until the trio has a leader, all nodes can reach all brokers, and the victim leads
+    /// partitions. Returns the leader and a follower.
     pub(crate) async fn await_ready(&self) -> (u8, u8) {
         self.await_ready_with(1).await
     }
@@ -84,7 +112,9 @@ impl TestTrio {
             let observations = broker["observations"].as_object();
             observations.is_some_and(|observations| {
                 observations.len() == NODE_IDS.len()
-                    && observations.values().all(|observation| observation["reachability"] == "reachable")
+                    && observations
+                        .values()
+                        .all(|observation| observation["reachability"] == "reachable")
             })
         };
         let mut last = Value::Null;
@@ -94,10 +124,14 @@ impl TestTrio {
             if let Some(status) = self.status(leader).await {
                 let brokers = status["brokers"].as_array().cloned().unwrap_or_default();
                 let leads = brokers.iter().any(|broker| {
-                    broker["id"] == VICTIM.0 && Some(partitions_led_min) <= broker["partitions_led"].as_u64()
+                    broker["id"] == VICTIM.0
+                        && Some(partitions_led_min) <= broker["partitions_led"].as_u64()
                 });
                 if brokers.len() == 3 && leads && brokers.iter().all(reachable_from_all) {
-                    return (leader, NODE_IDS.into_iter().find(|id| *id != leader).unwrap());
+                    return (
+                        leader,
+                        NODE_IDS.into_iter().find(|id| *id != leader).unwrap(),
+                    );
                 }
                 last = status;
             }
@@ -108,22 +142,45 @@ impl TestTrio {
 
     /// Returns a node's newest records, oldest first.
     pub(crate) async fn records(&self, id: u8) -> Vec<Value> {
-        let output = self.run_expecting(id, &["audit", "list", "--last", "200", "-o", "json"], 0).await;
-        output.json().unwrap()["records"].as_array().cloned().unwrap_or_default()
+        let output = self
+            .run_expecting(id, &["audit", "list", "--last", "200", "-o", "json"], 0)
+            .await;
+        output.json().unwrap()["records"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Waits for a record. If it does not come, panics with the node's audit log.
-    pub(crate) async fn await_record(&self, id: u8, awaited: &str, matches: impl Fn(&Value) -> bool) -> Value {
-        let find = async || self.records(id).await.into_iter().find(|entry| matches(entry));
-        let Ok(record) = tokio::time::timeout(PATIENCE, until(awaited, SETTLED_WITHIN, find)).await else {
-            let log = self.run_command(id, &["audit", "list", "--last", "200"]).await.stdout;
+    pub(crate) async fn await_record(
+        &self,
+        id: u8,
+        awaited: &str,
+        matches: impl Fn(&Value) -> bool,
+    ) -> Value {
+        let find = async || {
+            self.records(id)
+                .await
+                .into_iter()
+                .find(|entry| matches(entry))
+        };
+        let Ok(record) = tokio::time::timeout(PATIENCE, until(awaited, SETTLED_WITHIN, find)).await
+        else {
+            let log = self
+                .run_command(id, &["audit", "list", "--last", "200"])
+                .await
+                .stdout;
             panic!("waited {PATIENCE:?} for {awaited}:\n{log}");
         };
         record
     }
 
     pub(crate) async fn intents(&self, id: u8) -> usize {
-        self.records(id).await.iter().filter(|entry| verdict(entry) == Some("act")).count()
+        self.records(id)
+            .await
+            .iter()
+            .filter(|entry| verdict(entry) == Some("act"))
+            .count()
     }
 
     /// Waits until the node `asked` follows another leader than `before`. Returns the new leader.
@@ -139,7 +196,8 @@ impl TestTrio {
     pub(crate) async fn await_same_head(&self, id: u8, other: u8) {
         until("the same last record on both nodes", PATIENCE, async || {
             let (this, that) = (self.status(id).await?, self.status(other).await?);
-            let equal = this["audit"]["hash"].is_string() && this["audit"]["hash"] == that["audit"]["hash"];
+            let equal =
+                this["audit"]["hash"].is_string() && this["audit"]["hash"] == that["audit"]["hash"];
             (equal && self.run_command(id, &["audit", "verify"]).await.exit_code == 0).then_some(())
         })
         .await;
@@ -148,12 +206,16 @@ impl TestTrio {
 
 pub(crate) fn kind(entry: &Value) -> &str {
     let body = &entry["record"]["body"];
-    body.as_str().or_else(|| body.as_object()?.keys().next().map(String::as_str)).unwrap_or_default()
+    body.as_str()
+        .or_else(|| body.as_object()?.keys().next().map(String::as_str))
+        .unwrap_or_default()
 }
 
 pub(crate) fn verdict(entry: &Value) -> Option<&str> {
     let verdict = entry["record"]["body"].get("decided")?.get("verdict")?;
-    verdict.as_str().or_else(|| verdict.as_object()?.keys().next().map(String::as_str))
+    verdict
+        .as_str()
+        .or_else(|| verdict.as_object()?.keys().next().map(String::as_str))
 }
 
 pub(crate) fn is_done(entry: &Value) -> bool {
@@ -161,5 +223,8 @@ pub(crate) fn is_done(entry: &Value) -> bool {
 }
 
 pub(crate) fn is_held_by_pause(entry: &Value) -> bool {
-    verdict(entry) == Some("do_nothing") && entry["record"]["body"]["decided"]["verdict"].to_string().contains("paused")
+    verdict(entry) == Some("do_nothing")
+        && entry["record"]["body"]["decided"]["verdict"]
+            .to_string()
+            .contains("paused")
 }

@@ -1,5 +1,5 @@
-//! The cluster that all tests share, with a new topic and load for each test. After each test, it checks that no
-//! acknowledged record was lost.
+//! The cluster that all tests share, with a new topic and load for each test. After each test, it
+//! checks that no acknowledged record was lost.
 
 use std::fs::File;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -37,14 +37,31 @@ pub(crate) struct Testbed {
     _turn: File,
 }
 
-/// Lives as long as the process. The brokers die with the process, and the next lab removes the folder.
+/// Lives as long as the process. The brokers die with the process, and the next lab removes the
+/// folder.
 static TESTBED: LazyLock<Mutex<Testbed>> = LazyLock::new(|| {
     let turn = alone();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
     let began = clock::now();
-    let cluster = runtime.block_on(Cluster::start(ClusterOptions::default())).unwrap();
-    println!("cluster {} ready after {:?}", cluster.cluster_id(), began.elapsed());
-    Mutex::new(Testbed { runtime, cluster, topics: Mutex::new(0), load: Mutex::new(None), _turn: turn })
+    let cluster = runtime
+        .block_on(Cluster::start(ClusterOptions::default()))
+        .unwrap();
+    println!(
+        "cluster {} ready after {:?}",
+        cluster.cluster_id(),
+        began.elapsed()
+    );
+    Mutex::new(Testbed {
+        runtime,
+        cluster,
+        topics: Mutex::new(0),
+        load: Mutex::new(None),
+        _turn: turn,
+    })
 });
 
 /// Runs one test at a time, on a healthy cluster.
@@ -73,10 +90,14 @@ impl Testbed {
         }
         self.cluster.heal(&Fault::stop(VICTIM)).unwrap();
         self.cluster.heal(&followers_cut_off()).unwrap();
-        self.cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
+        self.cluster
+            .await_all_brokers_listed(PATIENCE)
+            .await
+            .unwrap();
     }
 
-    /// Creates a topic that the victim leads, and starts a load on it. Checks and deletes the previous topic first.
+    /// Creates a topic that the victim leads, and starts a load on it. Checks and deletes the
+    /// previous topic first.
     pub(crate) async fn topic(&self) -> TopicView {
         self.verify_no_loss().await;
         let number = {
@@ -85,9 +106,17 @@ impl Testbed {
             *number
         };
         if 1 < number {
-            self.cluster.delete_topic(&format!("people-{}", number - 1)).await.unwrap();
+            self.cluster
+                .delete_topic(&format!("people-{}", number - 1))
+                .await
+                .unwrap();
         }
-        let plan = TopicPlan::led_by(&format!("people-{number}"), VICTIM, PARTITIONS, &self.cluster.brokers());
+        let plan = TopicPlan::led_by(
+            &format!("people-{number}"),
+            VICTIM,
+            PARTITIONS,
+            &self.cluster.brokers(),
+        );
         let topic = self.cluster.create_topic(&plan).await.unwrap();
         let load = SteadyLoad::start(&LoadOptions {
             brokers: self.cluster.bootstrap(Listener::Clients),
@@ -97,32 +126,55 @@ impl Testbed {
             records_per_s: RECORDS_PER_S,
         })
         .unwrap();
-        until("the load to start", PATIENCE, async || (FLOWING <= load.acknowledged_count()).then_some(())).await;
-        *self.load.lock().unwrap_or_else(PoisonError::into_inner) = Some((topic.name.clone(), load));
+        until("the load to start", PATIENCE, async || {
+            (FLOWING <= load.acknowledged_count()).then_some(())
+        })
+        .await;
+        *self.load.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((topic.name.clone(), load));
         topic
     }
 
     fn take_load(&self) -> Option<(String, SteadyLoad)> {
-        self.load.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.load
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
     }
 
     /// Stops the load, if there is one, and checks that all acknowledged records can be read.
     async fn verify_no_loss(&self) {
-        let Some((topic, load)) = self.take_load() else { return };
+        let Some((topic, load)) = self.take_load() else {
+            return;
+        };
         self.heal().await;
         self.cluster.await_in_sync(&topic, PATIENCE).await.unwrap();
-        let report = tokio::task::spawn_blocking(|| load.stop()).await.unwrap().unwrap();
-        let read = final_read(&self.cluster, &topic, &report.acknowledged).await.unwrap();
-        println!("{topic}: {} acknowledged, {} read, {} lost", report.acknowledged.len(), read.read, read.lost.len());
-        assert_eq!(read.lost, Vec::<u64>::new(), "{topic}: lost acknowledged records");
+        let report = tokio::task::spawn_blocking(|| load.stop())
+            .await
+            .unwrap()
+            .unwrap();
+        let read = final_read(&self.cluster, &topic, &report.acknowledged)
+            .await
+            .unwrap();
+        println!(
+            "{topic}: {} acknowledged, {} read, {} lost",
+            report.acknowledged.len(),
+            read.read,
+            read.lost.len()
+        );
+        assert_eq!(
+            read.lost,
+            Vec::<u64>::new(),
+            "{topic}: lost acknowledged records"
+        );
     }
 
     pub(crate) fn kill_victim(&self) -> Instant {
         self.cluster.inject(&Fault::kill(VICTIM)).unwrap()
     }
 
-    /// Freezes the victim. Returns the time. A frozen broker returns ten seconds sooner than a killed one, because
-    /// Kafka makes a new process wait until the old session has expired.
+    /// Freezes the victim. Returns the time. A frozen broker returns ten seconds sooner than a
+    /// killed one, because Kafka makes a new process wait until the old session has expired.
     pub(crate) fn freeze_victim(&self) -> Instant {
         self.cluster.inject(&Fault::stop(VICTIM)).unwrap()
     }
@@ -130,9 +182,15 @@ impl Testbed {
     /// Returns how long after the fault every partition has accepted a record with acks=all.
     pub(crate) async fn recovered(&self, topic: &TopicView, fault: Instant) -> Duration {
         let partitions = i32::try_from(topic.partitions.len()).unwrap();
-        let probe = Probe::new(self.cluster.bootstrap(Listener::Clients), &topic.name, partitions);
+        let probe = Probe::new(
+            self.cluster.bootstrap(Listener::Clients),
+            &topic.name,
+            partitions,
+        );
         let recovery = probe.first_success(Acks::All, fault, PATIENCE).await;
-        recovery.worst().unwrap_or_else(|| panic!("{} never recovered: {recovery:?}", topic.name))
+        recovery
+            .worst()
+            .unwrap_or_else(|| panic!("{} never recovered: {recovery:?}", topic.name))
     }
 }
 
@@ -142,7 +200,11 @@ pub(crate) fn followers_cut_off() -> Fault {
 }
 
 /// Calls `look` until it returns a value. Panics after this time.
-pub(crate) async fn until<T>(awaited: &str, within: Duration, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+pub(crate) async fn until<T>(
+    awaited: &str,
+    within: Duration,
+    mut look: impl AsyncFnMut() -> Option<T>,
+) -> T {
     let end = clock::now() + within;
     loop {
         if let Some(value) = look().await {

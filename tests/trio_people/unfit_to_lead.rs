@@ -7,29 +7,55 @@ use tanist_lab::trio::NODE_IDS;
 use crate::test_trio::{TestTrio, is_done, kind, options};
 use crate::testbed::{BEFORE_KAFKA, Testbed, with_testbed};
 
-/// Cuts the leader off from Kafka. Another node must become leader for this `reason`, and handle the next failure.
+/// Cuts the leader off from Kafka. Another node must become leader for this `reason`, and handle
+/// the next failure.
 async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str) {
     let topic = testbed.topic().await;
     let nodes = TestTrio::open(testbed, options("auto")).await;
     let (old_leader, other) = nodes.await_ready().await;
-    let fault: Fault = fault.replace("LEADER", &old_leader.to_string()).parse().unwrap();
+    let fault: Fault = fault
+        .replace("LEADER", &old_leader.to_string())
+        .parse()
+        .unwrap();
     let transfers = async |node| -> Vec<Value> {
-        nodes.records(node).await.into_iter().filter(|entry| kind(entry) == "leadership_transferred").collect()
+        nodes
+            .records(node)
+            .await
+            .into_iter()
+            .filter(|entry| kind(entry) == "leadership_transferred")
+            .collect()
     };
-    // A node that leads before it has reached a controller may have transferred its leadership at the start.
+    // A node that leads before it has reached a controller may have transferred its leadership at
+    // the start.
     let earlier = transfers(other).await.len();
     let began = testbed.cluster.inject(&fault).unwrap();
     let next = nodes.another_leads(other, old_leader).await;
-    println!("{fault}: n{next} leads in place of n{old_leader} after {:?}", began.elapsed());
+    println!(
+        "{fault}: n{next} leads in place of n{old_leader} after {:?}",
+        began.elapsed()
+    );
     let transfers = transfers(next).await.split_off(earlier);
     assert_eq!(transfers.len(), 1, "{transfers:#?}");
     let transfer = &transfers[0]["record"]["body"]["leadership_transferred"];
     assert_eq!(
-        (&transfers[0]["record"]["written_by"], &transfer["to"], &transfer["why"]),
+        (
+            &transfers[0]["record"]["written_by"],
+            &transfer["to"],
+            &transfer["why"]
+        ),
         (&old_leader.into(), &next.into(), &reason.into())
     );
-    let listed = nodes.run_expecting(next, &["audit", "list", "--last", "200"], 0).await.stdout;
-    println!("{}", listed.lines().filter(|line| line.contains("leadership transferred")).collect::<String>());
+    let listed = nodes
+        .run_expecting(next, &["audit", "list", "--last", "200"], 0)
+        .await
+        .stdout;
+    println!(
+        "{}",
+        listed
+            .lines()
+            .filter(|line| line.contains("leadership transferred"))
+            .collect::<String>()
+    );
 
     let fault_at = testbed.freeze_victim();
     let took = testbed.recovered(&topic, fault_at).await;
@@ -47,6 +73,11 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn leader_without_brokers_transfers_leadership() {
     with_testbed(async |testbed| {
-        leadership_is_transferred(testbed, "client-freeze b1,b2,b3 from tanistLEADER", "controller_unreachable").await
+        leadership_is_transferred(
+            testbed,
+            "client-freeze b1,b2,b3 from tanistLEADER",
+            "controller_unreachable",
+        )
+        .await
     });
 }

@@ -1,13 +1,16 @@
-//! Raft without network, disk or clock: one member of the trio as a state machine on top of raft-rs.
+//! Raft without network, disk or clock: one member of the trio as a state machine on top of
+//! raft-rs.
 //!
-//! [`Peer::step`] takes one [`Input`] and returns [`Output`]s, which the caller must carry out in order. Production and
-//! the simulator use the same code with a real or a simulated disk and network.
+//! [`Peer::step`] takes one [`Input`] and returns [`Output`]s, which the caller must carry out in
+//! order. Production and the simulator use the same code with a real or a simulated disk and
+//! network.
 //!
 //! raft-rs needs this code around it:
 //! - It panics on invalid messages, so [`check`] validates every message first.
-//! - Its protobuf parser must not see bytes from the network, so [`convert`] copies each field from prost messages.
-//! - It draws election timeouts from the thread's random numbers. [`Peer`] replaces them with timeouts from its own
-//!   seed, so that equal inputs give equal outputs.
+//! - Its protobuf parser must not see bytes from the network, so [`convert`] copies each field from
+//!   prost messages.
+//! - It draws election timeouts from the thread's random numbers. [`Peer`] replaces them with
+//!   timeouts from its own seed, so that equal inputs give equal outputs.
 //! - It reads its storage synchronously, so [`log::MemLog`] keeps the log in memory.
 //! - It forwards proposals without reporting their outcome, so only the leader accepts proposals.
 //!
@@ -28,8 +31,8 @@ pub mod wire;
 pub use check::Rejected;
 pub use convert::{snapshot_from_wire, snapshot_to_wire};
 pub use io::{
-    CommittedEntries, DropReason, HardState, Input, Leadership, LogEntry, LogPosition, Output, PeerFault, Persist,
-    PersistToken, RaftProposal, RaftRole, SnapshotWrite,
+    CommittedEntries, DropReason, HardState, Input, Leadership, LogEntry, LogPosition, Output,
+    PeerFault, Persist, PersistToken, RaftProposal, RaftRole, SnapshotWrite,
 };
 pub use members::{MemberChange, Members, next_change};
 pub use peer::{Peer, PeerStatus};

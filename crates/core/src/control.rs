@@ -1,7 +1,8 @@
-//! The controller without I/O. `Controller::step` takes one event and returns what the driver has to do.
+//! The controller without I/O. `Controller::step` takes one event and returns what the driver has
+//! to do.
 //!
-//! Each module uses only those in the rows below it, and no files import each other in a circle. `tests/logic/layers.rs`
-//! reads this table and checks both.
+//! Each module uses only those in the rows below it, and no files import each other in a circle.
+//! `tests/logic/layers.rs` reads this table and checks both.
 //!
 //! | module | content |
 //! | --- | --- |

@@ -1,10 +1,12 @@
 //! Decisions: pure functions from observations to findings, plans and rulings.
 //!
-//! Reading order: [`policy`] (all settings), [`tracker`] (what one node observes of each broker), [`assemble`] (all
-//! nodes' reports become a snapshot), [`detect`] (snapshot to findings), [`score`] and [`plan`] (finding to plan),
-//! [`guard`] (checks the plan and shares no code with `plan`) and [`evaluate`] (detect, plan and guard together).
-//! [`what_if`] runs these for an invented failure, and [`replay`] for a recorded decision. [`forecast`] says what stops if brokers
-//! fail, and [`balance`] spreads leaders and replicas over the brokers. [`change`] plans what people request, and advises what would help.
+//! Reading order: [`policy`] (all settings), [`tracker`] (what one node observes of each broker),
+//! [`assemble`] (all nodes' reports become a snapshot), [`detect`] (snapshot to findings),
+//! [`score`] and [`plan`] (finding to plan), [`guard`] (checks the plan and shares no code with
+//! `plan`) and [`evaluate`] (detect, plan and guard together). [`what_if`] runs these for an
+//! invented failure, and [`replay`] for a recorded decision. [`forecast`] says what stops if
+//! brokers fail, and [`balance`] spreads leaders and replicas over the brokers. [`change`] plans
+//! what people request, and advises what would help.
 
 pub mod assemble;
 pub mod balance;

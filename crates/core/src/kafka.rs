@@ -1,8 +1,8 @@
 //! Access to Kafka, written once for production and the simulator.
 //!
-//! The code here decides which broker gets a request, what to check before a change, and what a missing reply means. It
-//! reaches Kafka only through the trait [`Network`]: `adapters/kafka` implements it with TCP connections, and the simulator
-//! with a model of a cluster.
+//! The code here decides which broker gets a request, what to check before a change, and what a
+//! missing reply means. It reaches Kafka only through the trait [`Network`]: `adapters/kafka`
+//! implements it with TCP connections, and the simulator with a model of a cluster.
 //!
 //! To add a request, add a variant to [`Request`], and handle it in both implementations.
 
@@ -22,7 +22,7 @@ pub mod timing;
 pub use client::Client;
 pub use network::{CallError, Cause, Network, Peer, Pong, Purpose};
 pub use request::{
-    ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
-    TopicSettings, is_denial,
+    ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply,
+    Request, TopicSettings, is_denial,
 };
 pub use step_sender::{Applied, ApplyError, ReadBackResult, StepSender};

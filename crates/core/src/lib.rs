@@ -1,4 +1,5 @@
-//! What Tanist decides and does, without I/O, clocks or random numbers. The program and the simulator both run this code.
+//! What Tanist decides and does, without I/O, clocks or random numbers. The program and the
+//! simulator both run this code.
 //!
 //! `ARCHITECTURE.md` follows a crash through it. Read the modules in this order:
 //!

@@ -1,7 +1,8 @@
-//! What one node knows about the Kafka cluster, for questions, metrics and forecasts. No failover depends on it.
+//! What one node knows about the Kafka cluster, for questions, metrics and forecasts. No failover
+//! depends on it.
 //!
-//! The monitor receives the same observations as the controller. It has its own copy, so a slow question never delays a
-//! failover.
+//! The monitor receives the same observations as the controller. It has its own copy, so a slow
+//! question never delays a failover.
 
 mod answers;
 mod capacity;
@@ -72,10 +73,16 @@ impl Monitor {
             Fact::Offsets(reading) => self.leader_logs.note(reading, &self.readings),
             Fact::Quorum(reading) => self.metadata_log.note(reading),
             Fact::Reassignments { .. } => self.reassignments.note(&self.readings, observation.at),
-            Fact::Ping { broker, outcome: PingOutcome::Answered { rtt }, .. } => {
+            Fact::Ping {
+                broker,
+                outcome: PingOutcome::Answered { rtt },
+                ..
+            } => {
                 self.response_times.entry(*broker).or_default().add(*rtt);
             }
-            Fact::Connection { broker, event, .. } => self.ended_processes.note(*broker, *event, &self.readings),
+            Fact::Connection { broker, event, .. } => {
+                self.ended_processes.note(*broker, *event, &self.readings)
+            }
             Fact::Topology(_) => self.changes.note(&self.readings),
             _ => {}
         }
@@ -88,8 +95,10 @@ impl Monitor {
     pub fn note_record(&mut self, record: &Record) {
         match &record.body {
             Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
-                let is_failover =
-                    decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. }));
+                let is_failover = decision
+                    .plan
+                    .as_ref()
+                    .is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. }));
                 self.failover = decision.plan_digest.filter(|_| is_failover);
             }
             Body::Outcome(outcome) if self.failover == Some(outcome.plan) => {

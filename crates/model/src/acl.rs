@@ -22,18 +22,28 @@ pub struct AclResource {
 impl AclResource {
     /// Returns the cluster, all topics or all groups.
     pub fn all(kind: ResourceType) -> Self {
-        Self { kind, is_prefix: false, name: "*".to_owned() }
+        Self {
+            kind,
+            is_prefix: false,
+            name: "*".to_owned(),
+        }
     }
 
-    /// Returns the resources to which anybody can add ACLs without locking out others. `with_acls` already have some.
+    /// Returns the resources to which anybody can add ACLs without locking out others. `with_acls`
+    /// already have some.
     ///
-    /// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource until it has an ACL. Kafka
-    /// does not tell the value of this setting. But if a user lacks any right, the resource has ACLs or the setting is off.
-    /// `restricted` are the types for which Tanist's user lacks a right, whatever the name of the resource is.
-    pub fn safe_to_extend(restricted: &[ResourceType], mut with_acls: BTreeSet<Self>) -> BTreeSet<Self> {
+    /// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource
+    /// until it has an ACL. Kafka does not tell the value of this setting. But if a user lacks any
+    /// right, the resource has ACLs or the setting is off. `restricted` are the types for which
+    /// Tanist's user lacks a right, whatever the name of the resource is.
+    pub fn safe_to_extend(
+        restricted: &[ResourceType],
+        mut with_acls: BTreeSet<Self>,
+    ) -> BTreeSet<Self> {
         with_acls.extend(restricted.iter().copied().map(Self::all));
         // One ACL for all topics or all groups is enough.
-        let is_needed = |one: &&Self| **one == Self::all(one.kind) || !with_acls.contains(&Self::all(one.kind));
+        let is_needed =
+            |one: &&Self| **one == Self::all(one.kind) || !with_acls.contains(&Self::all(one.kind));
         with_acls.iter().filter(is_needed).cloned().collect()
     }
 }
@@ -45,11 +55,24 @@ mod tests {
 
     #[test]
     fn first_acl_is_added_only_if_it_locks_out_nobody() {
-        let audit = || AclResource { kind: Topic, is_prefix: true, name: "audit-".to_owned() };
+        let audit = || AclResource {
+            kind: Topic,
+            is_prefix: true,
+            name: "audit-".to_owned(),
+        };
         let (safe, all) = (AclResource::safe_to_extend, AclResource::all);
-        assert_eq!(safe(&[Cluster, Topic], [].into()), BTreeSet::from([all(Cluster), all(Topic)]));
+        assert_eq!(
+            safe(&[Cluster, Topic], [].into()),
+            BTreeSet::from([all(Cluster), all(Topic)])
+        );
         assert_eq!(safe(&[], [].into()), BTreeSet::new());
-        assert_eq!(safe(&[Group], [audit()].into()), BTreeSet::from([all(Group), audit()]));
-        assert_eq!(safe(&[], [all(Topic), audit()].into()), BTreeSet::from([all(Topic)]));
+        assert_eq!(
+            safe(&[Group], [audit()].into()),
+            BTreeSet::from([all(Group), audit()])
+        );
+        assert_eq!(
+            safe(&[], [all(Topic), audit()].into()),
+            BTreeSet::from([all(Topic)])
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! What Tanist remembers about each broker. All nodes derive it from the committed records.
 //!
-//! Some failures show only while a broker leads, so their failover removes all signs of them. An incident tells people the
-//! story of a failure, but decisions read this record. `ARCHITECTURE.md` shows the phases in a diagram.
+//! Some failures show only while a broker leads, so their failover removes all signs of them. An
+//! incident tells people the story of a failure, but decisions read this record. `ARCHITECTURE.md`
+//! shows the phases in a diagram.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ pub struct BrokerRecord {
     /// Its fast failovers that can still change Kafka. The outage lasts until they have ended.
     #[serde(skip_serializing_if = "is_default")]
     pub open_requests: Vec<OpenRequest>,
-    /// When a person last said that the broker works although it gets no records. Writes that stopped earlier are no failure.
+    /// When a person last said that the broker works although it gets no records. Writes that
+    /// stopped earlier are no failure.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped_writes_accepted_at: Option<LogTime>,
 }
@@ -45,7 +47,8 @@ pub struct BrokerOutage {
     pub cause: FindingKind,
     pub failed_at: LogTime,
     pub phase: Phase,
-    /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that restored something.
+    /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that
+    /// restored something.
     pub attempts: u16,
     /// The partitions from whose ISR Tanist has taken the broker.
     pub removed_from_isr: PartitionSet,
@@ -75,14 +78,18 @@ pub struct Trial {
     pub partition: PartitionId,
     /// The replicas before the trial, beginning with the leader of that time.
     pub replicas_before: Vec<BrokerId>,
-    /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they stay behind.
+    /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
+    /// stay behind.
     pub needs_copy: bool,
-    /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted that.
+    /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted
+    /// that.
     pub is_taken_back: bool,
 }
 
 /// A failure that may last although nothing shows it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Suspicion {
     FollowersCutOff,
@@ -118,7 +125,8 @@ pub enum Transition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Eligibility {
     Yes,
-    /// It has lost its leadership recently. A failover prefers others, and no requested change chooses it.
+    /// It has lost its leadership recently. A failover prefers others, and no requested change
+    /// chooses it.
     NotPreferred,
     /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
     AfterTrial,
@@ -144,13 +152,18 @@ pub enum Isolation {
 }
 
 impl BrokerRecord {
-    /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all ask this.
+    /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
+    /// ask this.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
         let by_suspicion = self.suspicions.keys().map(|suspicion| match suspicion {
             Suspicion::FollowersCutOff => Eligibility::AfterTrial,
-            Suspicion::FollowersCutOffWithAcksOne | Suspicion::ClientsCutOff => Eligibility::AfterApproval,
+            Suspicion::FollowersCutOffWithAcksOne | Suspicion::ClientsCutOff => {
+                Eligibility::AfterApproval
+            }
         });
-        let cools_down = self.cool_down.is_some_and(|cool_down| now < cool_down.until);
+        let cools_down = self
+            .cool_down
+            .is_some_and(|cool_down| now < cool_down.until);
 
         match by_suspicion.max() {
             Some(_) if self.failed_trial().is_some() => Eligibility::AfterApproval,
@@ -200,10 +213,13 @@ impl Suspicion {
     /// Returns what remains of a finding when its signs are gone.
     pub fn of(finding: &Finding) -> Option<Self> {
         match finding.kind {
-            FindingKind::FollowersCutOff if finding.acks_one_records() > 0 => Some(Self::FollowersCutOffWithAcksOne),
+            FindingKind::FollowersCutOff if finding.acks_one_records() > 0 => {
+                Some(Self::FollowersCutOffWithAcksOne)
+            }
             FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
             FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
-            // These also show while the broker only follows. It is repaired when it has been healthy for long enough.
+            // These also show while the broker only follows. It is repaired when it has been
+            // healthy for long enough.
             FindingKind::BrokerRecovering
             | FindingKind::BrokerShutDown
             | FindingKind::LeaderUnreachable
@@ -222,7 +238,9 @@ impl Suspicion {
     /// Returns the failure that may last.
     pub fn kind(self) -> FindingKind {
         match self {
-            Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => FindingKind::FollowersCutOff,
+            Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => {
+                FindingKind::FollowersCutOff
+            }
             Self::ClientsCutOff => FindingKind::ClientWritesStopped,
         }
     }

@@ -1,12 +1,13 @@
-//! The hash chain of the audit log, which shows whether a record was changed, dropped, inserted or reordered.
+//! The hash chain of the audit log, which shows whether a record was changed, dropped, inserted or
+//! reordered.
 //!
-//! The complete rules, for a second verifier: records are numbered 1, 2, 3 and so on without gaps. The hash of record
-//! `n` is the SHA-256 of three parts without separators: the hash of record `n-1` (32 bytes), `n` as eight bytes in
-//! big-endian order, and the record as canonical JSON. The hash before record 1 is 32 zero bytes. The *head* is the
-//! number and the hash of the last record.
+//! The complete rules, for a second verifier: records are numbered 1, 2, 3 and so on without gaps.
+//! The hash of record `n` is the SHA-256 of three parts without separators: the hash of record
+//! `n-1` (32 bytes), `n` as eight bytes in big-endian order, and the record as canonical JSON. The
+//! hash before record 1 is 32 zero bytes. The *head* is the number and the hash of the last record.
 //!
-//! A chain from which the last records were removed is still valid by itself. To notice the loss, compare the head with
-//! the heads in redb and on the other two nodes.
+//! A chain from which the last records were removed is still valid by itself. To notice the loss,
+//! compare the head with the heads in redb and on the other two nodes.
 
 pub mod chunk;
 pub mod export;
@@ -45,7 +46,10 @@ impl Default for ChainHead {
 
 impl ChainHead {
     /// The head of a chain without records.
-    pub const GENESIS: Self = Self { index: RecordIndex(0), hash: GENESIS_HASH };
+    pub const GENESIS: Self = Self {
+        index: RecordIndex(0),
+        hash: GENESIS_HASH,
+    };
 
     pub fn next_index(&self) -> RecordIndex {
         RecordIndex(self.index.0.saturating_add(1))
@@ -54,9 +58,15 @@ impl ChainHead {
     /// Returns the head after a record with these canonical bytes was appended.
     pub fn extend(&self, bytes: &[u8]) -> Self {
         let index = self.next_index();
-        let hash =
-            Sha256::new().chain_update(self.hash.0).chain_update(index.0.to_be_bytes()).chain_update(bytes).finalize();
-        Self { index, hash: Digest(hash.into()) }
+        let hash = Sha256::new()
+            .chain_update(self.hash.0)
+            .chain_update(index.0.to_be_bytes())
+            .chain_update(bytes)
+            .finalize();
+        Self {
+            index,
+            hash: Digest(hash.into()),
+        }
     }
 }
 
@@ -112,7 +122,10 @@ pub enum ChainCheck {
     /// All hashes are right.
     Intact(ChainHead),
     /// All records before `at` are right.
-    Broken { at: RecordIndex, tampering: Tampering },
+    Broken {
+        at: RecordIndex,
+        tampering: Tampering,
+    },
 }
 
 impl fmt::Display for ChainCheck {
@@ -124,7 +137,8 @@ impl fmt::Display for ChainCheck {
     }
 }
 
-/// Checks records that should follow `after`, in the order in which they are stored. Stops at the first wrong one.
+/// Checks records that should follow `after`, in the order in which they are stored. Stops at the
+/// first wrong one.
 pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) -> ChainCheck {
     let mut head = after;
     let mut links = links.into_iter();
@@ -136,18 +150,26 @@ pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) 
             continue;
         }
         if link.index < wanted {
-            return ChainCheck::Broken { at: link.index, tampering: Tampering::Inserted };
+            return ChainCheck::Broken {
+                at: link.index,
+                tampering: Tampering::Inserted,
+            };
         }
-        // Find out whether the expected record comes later. Only its original bytes match this number and hash.
+        // Find out whether the expected record comes later. Only its original bytes match this
+        // number and hash.
         let mut later = links;
-        let comes_later = later.any(|other| other.index == wanted && other.hash == head.extend(&other.bytes).hash);
+        let comes_later = later
+            .any(|other| other.index == wanted && other.hash == head.extend(&other.bytes).hash);
         let tampering = match (link.index == wanted, comes_later) {
             (true, true) => Tampering::Inserted,
             (true, false) => Tampering::Changed,
             (false, true) => Tampering::Reordered,
             (false, false) => Tampering::Dropped,
         };
-        return ChainCheck::Broken { at: wanted, tampering };
+        return ChainCheck::Broken {
+            at: wanted,
+            tampering,
+        };
     }
     ChainCheck::Intact(head)
 }
@@ -158,8 +180,9 @@ pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) 
 pub enum HeadComparison {
     /// This node's chain contains the other head, and `newer_records` records after it.
     Contains { newer_records: u64 },
-    /// The last records are missing on this node. If the other head is from redb, they were lost. If it is from another
-    /// node, this node may still be catching up: compare again after a committed read.
+    /// The last records are missing on this node. If the other head is from redb, they were lost.
+    /// If it is from another node, this node may still be catching up: compare again after a
+    /// committed read.
     RecordsMissing { records: u64 },
     /// The same record has two hashes: one of the chains was changed at this record or before it.
     Differs { at: RecordIndex },
@@ -169,21 +192,28 @@ impl fmt::Display for HeadComparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Contains { newer_records: 0 } => f.write_str("equal"),
-            Self::Contains { newer_records } => write!(f, "agrees, and has {newer_records} fewer records"),
-            Self::RecordsMissing { records } => write!(f, "the last {records} records are missing here"),
+            Self::Contains { newer_records } => {
+                write!(f, "agrees, and has {newer_records} fewer records")
+            }
+            Self::RecordsMissing { records } => {
+                write!(f, "the last {records} records are missing here")
+            }
             Self::Differs { at } => write!(f, "differs at or before record {at}"),
         }
     }
 }
 
-/// Compares this node's head with a head from elsewhere. `hash_at` returns the hash of a record of this node.
+/// Compares this node's head with a head from elsewhere. `hash_at` returns the hash of a record of
+/// this node.
 pub fn compare_heads(
     own: ChainHead,
     other: ChainHead,
     hash_at: impl FnOnce(RecordIndex) -> Option<Digest>,
 ) -> HeadComparison {
     if own.index < other.index {
-        return HeadComparison::RecordsMissing { records: other.index.0.minus(own.index.0) };
+        return HeadComparison::RecordsMissing {
+            records: other.index.0.minus(own.index.0),
+        };
     }
     let own_hash = match other.index {
         RecordIndex(0) => Some(GENESIS_HASH),
@@ -191,7 +221,9 @@ pub fn compare_heads(
         index => hash_at(index),
     };
     if own_hash == Some(other.hash) {
-        HeadComparison::Contains { newer_records: own.index.0.minus(other.index.0) }
+        HeadComparison::Contains {
+            newer_records: own.index.0.minus(other.index.0),
+        }
     } else {
         HeadComparison::Differs { at: other.index }
     }

@@ -1,6 +1,7 @@
 //! Changes that people request: to topics, partitions, replicas, leaders and settings.
 //!
-//! The planner turns each request into a [`ChangePlan`]. Tanist carries out each of its steps like a failover.
+//! The planner turns each request into a [`ChangePlan`]. Tanist carries out each of its steps like
+//! a failover.
 
 pub mod advice;
 pub mod effect;
@@ -20,11 +21,15 @@ use super::people::PersonSetting;
 use super::plan::Risk;
 use super::topology::PartitionSet;
 pub use progress::{
-    Change, ChangeCommand, ChangeRecord, ChangeStage, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
+    Change, ChangeCommand, ChangeRecord, ChangeStage, ChangeStatus, ChangeSummary, ChangeView,
+    ChangeWait,
 };
 
-/// The ID of a change, such as `chg-31`. Changes and incidents share their numbers: the index of the first record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+/// The ID of a change, such as `chg-31`. Changes and incidents share their numbers: the index of
+/// the first record.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct ChangeId(pub IncidentId);
 
@@ -40,15 +45,21 @@ impl std::str::FromStr for ChangeId {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let number = text.strip_prefix("chg-").unwrap_or(text).parse();
         let wanted = match text.starts_with("inc-") {
-            true => "a change such as chg-31. To undo a failover, a person runs: tanist undo inc-NUMBER",
+            true => {
+                "a change such as chg-31. To undo a failover, a person runs: tanist undo inc-NUMBER"
+            }
             false => "a change such as chg-31",
         };
-        let error = |_| IdError { text: text.to_owned(), wanted };
+        let error = |_| IdError {
+            text: text.to_owned(),
+            wanted,
+        };
         number.map(|number| Self(IncidentId(number))).map_err(error)
     }
 }
 
-// The command line has another syntax for the variants that clap skips, and converts it (`src/command_language/change.rs`).
+// The command line has another syntax for the variants that clap skips, and converts it
+// (`src/command_language/change.rs`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::Subcommand)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRequest {
@@ -60,12 +71,18 @@ pub enum ChangeRequest {
         count: u16,
         /// Must be `true` for topics that belong to Kafka itself.
         #[serde(default)]
-        #[arg(long, help = "Allow changes to Kafka's internal topics, such as __consumer_offsets")]
+        #[arg(
+            long,
+            help = "Allow changes to Kafka's internal topics, such as __consumer_offsets"
+        )]
         internal: bool,
     },
     /// Adds partitions to a topic. Kafka cannot remove any.
     #[command(skip)]
-    Partitions { topic: TopicName, count: PartitionCount },
+    Partitions {
+        topic: TopicName,
+        count: PartitionCount,
+    },
     /// Sets a topic's setting, or returns it to the default of the brokers.
     #[command(skip)]
     Setting {
@@ -78,15 +95,27 @@ pub enum ChangeRequest {
     },
     /// Changes a setting of a broker or of all brokers, or returns it to its default.
     #[command(skip)]
-    BrokerSetting { broker: Option<BrokerId>, name: String, value: Option<String> },
+    BrokerSetting {
+        broker: Option<BrokerId>,
+        name: String,
+        value: Option<String>,
+    },
     /// Changes a setting of Tanist itself, or returns it to the value in the settings files.
     #[command(skip)]
-    TanistSetting { name: String, value: Option<String>, reason: Option<Reason> },
+    TanistSetting {
+        name: String,
+        value: Option<String>,
+        reason: Option<Reason>,
+    },
     /// Moves all replicas away from a broker.
     #[command(about = "Move all replicas away from a broker", display_order = 4)]
     Drain { broker: BrokerId },
-    /// Moves the replicas back that left a broker when it was drained, or that it has lost during an incident.
-    #[command(about = "Move the replicas back to a broker that was drained or has lost them", display_order = 5)]
+    /// Moves the replicas back that left a broker when it was drained, or that it has lost during
+    /// an incident.
+    #[command(
+        about = "Move the replicas back to a broker that was drained or has lost them",
+        display_order = 5
+    )]
     Return { broker: BrokerId },
     /// Moves the leadership away from brokers, and keeps it away. Copies no data.
     #[command(skip)]
@@ -100,7 +129,10 @@ pub enum ChangeRequest {
     Promote { brokers: BTreeSet<BrokerId> },
     /// Spreads the load evenly.
     #[command(skip)]
-    Balance { what: BalanceGoal, bytes_max: Option<u64> },
+    Balance {
+        what: BalanceGoal,
+        bytes_max: Option<u64>,
+    },
     #[command(about = "Create a topic", display_order = 7)]
     Create {
         topic: TopicName,
@@ -109,9 +141,12 @@ pub enum ChangeRequest {
         #[arg(long, value_enum, default_value_t = TopicProfile::Standard, help = "How safe its records are")]
         profile: TopicProfile,
     },
-    /// Moves partitions to the brokers that somebody has chosen, such as in the JSON file of `kafka-reassign-partitions`.
+    /// Moves partitions to the brokers that somebody has chosen, such as in the JSON file of
+    /// `kafka-reassign-partitions`.
     #[command(skip)]
-    Reassign { replicas: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> },
+    Reassign {
+        replicas: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
+    },
     /// Restores what a change has replaced.
     #[command(about = "Restore what a change has replaced", display_order = 8)]
     Undo { change: ChangeId },
@@ -122,11 +157,17 @@ impl ChangeRequest {
         matches!(self, Self::Demote { .. } | Self::Promote { .. })
     }
 
-    /// Returns the promotion that undoes a demotion, and the other way round. `None` for other requests.
+    /// Returns the promotion that undoes a demotion, and the other way round. `None` for other
+    /// requests.
     pub fn opposite(&self) -> Option<Self> {
         match self {
-            Self::Demote { brokers, .. } => Some(Self::Promote { brokers: brokers.clone() }),
-            Self::Promote { brokers } => Some(Self::Demote { brokers: brokers.clone(), end: DemotionEnd::OnRequest }),
+            Self::Demote { brokers, .. } => Some(Self::Promote {
+                brokers: brokers.clone(),
+            }),
+            Self::Promote { brokers } => Some(Self::Demote {
+                brokers: brokers.clone(),
+                end: DemotionEnd::OnRequest,
+            }),
             _ => None,
         }
     }
@@ -141,7 +182,9 @@ pub enum PartitionCount {
     By(u32),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum BalanceGoal {
     /// Moves only leadership, which copies no data.
@@ -151,7 +194,9 @@ pub enum BalanceGoal {
 }
 
 /// A tool that keeps topics as it has described them, and would undo Tanist's changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicOwner {
     /// The topic operator of Strimzi, with a `KafkaTopic` for each topic.
@@ -178,7 +223,8 @@ pub enum TopicOwner {
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum TopicProfile {
-    /// Three replicas, and a write with acks=all needs two. It survives one failure without interruption.
+    /// Three replicas, and a write with acks=all needs two. It survives one failure without
+    /// interruption.
     Standard,
     /// The same, and Kafka never elects a leader that lacks records.
     Critical,
@@ -188,7 +234,8 @@ pub enum TopicProfile {
 
 /// What a change does, step by step, and what it costs.
 ///
-/// The digest of the plan covers everything here, so that people approve exactly what they have seen.
+/// The digest of the plan covers everything here, so that people approve exactly what they have
+/// seen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangePlan {
     pub request: ChangeRequest,
@@ -204,7 +251,9 @@ impl ChangePlan {
     /// Returns how many partitions get other replicas or leaders. Those that get both count twice.
     pub fn partition_count(&self) -> usize {
         let count = |step: &ChangeStep| match step {
-            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.len(),
+            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+                partitions.len()
+            }
             _ => 0,
         };
         self.steps.iter().map(count).sum()
@@ -219,18 +268,26 @@ impl ChangePlan {
         steps.flatten()
     }
 
-    /// Returns whether Tanist can restore the replicas, leaders and settings from before. Deleted records stay deleted.
+    /// Returns whether Tanist can restore the replicas, leaders and settings from before. Deleted
+    /// records stay deleted.
     pub fn can_undo(&self) -> bool {
-        let adds = |step| matches!(step, &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic(_));
+        let adds = |step| {
+            matches!(
+                step,
+                &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic(_)
+            )
+        };
         !self.steps.iter().any(adds) && self.tanist_setting().is_none()
     }
 
     /// Returns whether the plan changes the role or the token of a person.
     pub fn is_about_person(&self) -> bool {
-        self.tanist_setting().is_some_and(|(name, ..)| PersonSetting::from_name(name).is_some())
+        self.tanist_setting()
+            .is_some_and(|(name, ..)| PersonSetting::from_name(name).is_some())
     }
 
-    /// Returns the name, the old value and the new value if the plan changes a setting of Tanist itself.
+    /// Returns the name, the old value and the new value if the plan changes a setting of Tanist
+    /// itself.
     pub fn tanist_setting(&self) -> Option<(&String, &Option<String>, &Option<String>)> {
         match self.steps.as_slice() {
             [ChangeStep::ChangeTanist { name, from, to }] => Some((name, from, to)),
@@ -243,21 +300,31 @@ impl ChangePlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStep {
-    /// Gives partitions other replicas (`AlterPartitionReassignments`). The step ends when all new replicas are in
-    /// sync.
+    /// Gives partitions other replicas (`AlterPartitionReassignments`). The step ends when all new
+    /// replicas are in sync.
     Reassign { partitions: Vec<ReplicaChange> },
-    /// Stops copying (`AlterPartitionReassignments`). The partitions keep the replicas that they had before.
+    /// Stops copying (`AlterPartitionReassignments`). The partitions keep the replicas that they
+    /// had before.
     CancelReassignments { partitions: PartitionSet },
     /// Reorders replicas, so that the first one leads, and elects it. Copies no data.
     MoveLeaders { partitions: Vec<ReplicaChange> },
     /// Changes settings of topics and brokers (`IncrementalAlterConfigs`).
     ChangeSettings { settings: Vec<SettingChange> },
     /// Adds partitions to a topic that has `existing` ones (`CreatePartitions`).
-    AddPartitions { topic: TopicId, existing: u32, replicas: Vec<Vec<BrokerId>> },
+    AddPartitions {
+        topic: TopicId,
+        existing: u32,
+        replicas: Vec<Vec<BrokerId>>,
+    },
     /// Creates a topic with these replicas for each partition (`CreateTopics`).
     CreateTopic(TopicToCreate),
-    /// Changes a setting of Tanist itself, without Kafka. `None` is the value in the settings files.
-    ChangeTanist { name: String, from: Option<String>, to: Option<String> },
+    /// Changes a setting of Tanist itself, without Kafka. `None` is the value in the settings
+    /// files.
+    ChangeTanist {
+        name: String,
+        from: Option<String>,
+        to: Option<String>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -288,7 +355,9 @@ pub struct SettingChange {
     pub to: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum SettingOwner {
     Topic(TopicId),
@@ -299,7 +368,11 @@ pub enum SettingOwner {
 
 impl SettingOwner {
     pub fn broker(self) -> Option<BrokerId> {
-        if let Self::Broker(broker) = self { Some(broker) } else { None }
+        if let Self::Broker(broker) = self {
+            Some(broker)
+        } else {
+            None
+        }
     }
 
     pub fn topic(self) -> Option<TopicId> {
@@ -322,20 +395,31 @@ impl ReplicaChange {
 
     /// Returns the brokers that get a new replica.
     pub fn added(&self) -> impl Iterator<Item = BrokerId> + '_ {
-        self.to.iter().copied().filter(|broker| !self.from.contains(broker))
+        self.to
+            .iter()
+            .copied()
+            .filter(|broker| !self.from.contains(broker))
     }
 
     /// Returns the brokers that lose their replica.
     pub fn removed(&self) -> impl Iterator<Item = BrokerId> + '_ {
-        self.from.iter().copied().filter(|broker| !self.to.contains(broker))
+        self.from
+            .iter()
+            .copied()
+            .filter(|broker| !self.to.contains(broker))
     }
 }
 
 impl ChangeStep {
     /// Returns the brokers whose own settings this step changes.
     pub fn configured_brokers(&self) -> BTreeSet<BrokerId> {
-        let Self::ChangeSettings { settings } = self else { return BTreeSet::new() };
-        settings.iter().filter_map(|setting| setting.owner.broker()).collect()
+        let Self::ChangeSettings { settings } = self else {
+            return BTreeSet::new();
+        };
+        settings
+            .iter()
+            .filter_map(|setting| setting.owner.broker())
+            .collect()
     }
 
     pub fn is_not_empty(&self) -> bool {
@@ -362,15 +446,16 @@ pub struct ChangePreview {
     pub busiest_broker: Option<(BrokerId, u64)>,
     /// The broker with the most leaders: its share of the mean before and after, in percent.
     pub leaders_percent: Option<(u32, u32)>,
-    /// The smallest number of racks that a partition of this change has, before and after. `None` if Kafka knows no
-    /// racks.
+    /// The smallest number of racks that a partition of this change has, before and after. `None`
+    /// if Kafka knows no racks.
     pub racks: Option<(u32, u32)>,
     /// What another retention means for the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionForecast>,
 }
 
-/// How large a topic becomes if Kafka keeps its records for longer or shorter, at the present traffic. Sizes include all replicas.
+/// How large a topic becomes if Kafka keeps its records for longer or shorter, at the present
+/// traffic. Sizes include all replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetentionForecast {
     pub bytes_now: u64,
@@ -378,8 +463,9 @@ pub struct RetentionForecast {
     pub bytes_then: Option<u64>,
     /// Of all replicas together.
     pub bytes_per_s: u64,
-    /// What Kafka deletes if the records are spread evenly over the old retention time and segments are small. Tanist knows
-    /// neither the age of the records nor the size of the segments. `None` if Kafka keeps more than before.
+    /// What Kafka deletes if the records are spread evenly over the old retention time and segments
+    /// are small. Tanist knows neither the age of the records nor the size of the segments. `None`
+    /// if Kafka keeps more than before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_bytes_max: Option<u64>,
 }
@@ -397,7 +483,8 @@ pub struct DiskForecast {
 pub enum ChangeWarning {
     /// Records with the same key go to another partition afterwards.
     KeysMoveToOtherPartitions,
-    /// Consumers that begin at the end of a new partition miss the records from before they notice it.
+    /// Consumers that begin at the end of a new partition miss the records from before they notice
+    /// it.
     ConsumersMissRecords,
     /// Kafka Streams or Kafka Connect seems to own the topic, and may not accept other partitions.
     OwnedByApplication { application: String },
@@ -409,11 +496,13 @@ pub enum ChangeWarning {
     SharedRacks { partitions: u32 },
     /// Kafka deletes records that are older or in excess.
     DeletesRecords,
-    /// Kafka may elect a leader that lacks records. It does so at once for partitions without a leader.
+    /// Kafka may elect a leader that lacks records. It does so at once for partitions without a
+    /// leader.
     UncleanElections,
     /// Partitions that are larger than a broker's fair share. Only the producers can spread them.
     HotPartitions { partitions: Vec<PartitionId> },
-    /// The optimiser has found more moves than one change can make. The most useful ones come first.
+    /// The optimiser has found more moves than one change can make. The most useful ones come
+    /// first.
     MoreMoves { partitions: u32 },
     /// The sizes of some replicas are unknown, so the cost is not.
     SizesUnknown,
@@ -429,11 +518,19 @@ pub enum ChangeWarning {
     ManyFiles,
     /// Producers that send records with older or later timestamps get errors.
     RefusesTimestamps,
-    /// Kafka forgets which copies of these partitions without a leader are complete. They are on these brokers.
-    ForgetsCompleteCopies { partitions: NamedPartitions, brokers: BTreeSet<BrokerId> },
-    /// At the present traffic, this broker's disk fills up within this time. `fits_ms` is the longest retention that leaves
-    /// enough space.
-    DiskFills { broker: BrokerId, within_s: u64, fits_ms: Option<u64> },
+    /// Kafka forgets which copies of these partitions without a leader are complete. They are on
+    /// these brokers.
+    ForgetsCompleteCopies {
+        partitions: NamedPartitions,
+        brokers: BTreeSet<BrokerId>,
+    },
+    /// At the present traffic, this broker's disk fills up within this time. `fits_ms` is the
+    /// longest retention that leaves enough space.
+    DiskFills {
+        broker: BrokerId,
+        within_s: u64,
+        fits_ms: Option<u64>,
+    },
     /// Tanist no longer replaces leaders that fail.
     EndsFailover,
     /// Tanist may then send the request for a fast failover, which Kafka does not document.
@@ -445,8 +542,8 @@ pub enum ChangeWarning {
 }
 
 impl ChangeWarning {
-    /// Returns whether a person has to approve the change even if it can be undone, because writes can fail or records
-    /// can be lost before that.
+    /// Returns whether a person has to approve the change even if it can be undone, because writes
+    /// can fail or records can be lost before that.
     pub fn needs_approval(&self) -> bool {
         match self {
             Self::NoCopyToSpare { .. }
@@ -478,7 +575,9 @@ impl ChangeWarning {
 }
 
 /// What an undo does not restore, because somebody has changed it since.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 pub struct ChangedSince {
     /// Each with its owner, such as "retention.ms of orders".
     pub settings: Vec<String>,
@@ -553,7 +652,8 @@ pub enum ChangeRefusal {
         limit: u32,
         nearest: Box<ChangeRequest>,
     },
-    /// Kafka finds the offsets of a consumer group by the number of partitions. With another number, they are lost.
+    /// Kafka finds the offsets of a consumer group by the number of partitions. With another
+    /// number, they are lost.
     FixedPartitions {
         topic: TopicName,
     },
@@ -620,14 +720,15 @@ pub enum ChangeRefusal {
     Unhealthy {
         partitions: NamedPartitions,
     },
-    /// Kafka could not end the move of these partitions until this broker returns, because it has a replica of them.
-    /// `nearest` replaces its replicas.
+    /// Kafka could not end the move of these partitions until this broker returns, because it has a
+    /// replica of them. `nearest` replaces its replicas.
     ReplicaDown {
         broker: BrokerId,
         partitions: NamedPartitions,
         nearest: Box<ChangeRequest>,
     },
-    /// Only admins change Tanist. Others may request an undo, and approve what an assistant suggests.
+    /// Only admins change Tanist. Others may request an undo, and approve what an assistant
+    /// suggests.
     OnlyForAdmins,
     /// Somebody has changed everything since that an undo would restore.
     ChangedSince(ChangedSince),

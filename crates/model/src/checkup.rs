@@ -1,4 +1,5 @@
-//! What `tanist doctor` finds out: the requests that Kafka allows, and how long clients wait after each failure.
+//! What `tanist doctor` finds out: the requests that Kafka allows, and how long clients wait after
+//! each failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::operator::risk::NoOffsetsTopic;
 use super::operator::view::Mode;
 use super::time::{Millis, OptionalMillis};
 
-/// What Tanist can do on this cluster with these settings. All of it comes from answers, never from a change.
+/// What Tanist can do on this cluster with these settings. All of it comes from answers, never from
+/// a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Checkup {
     pub cluster: String,
@@ -25,13 +27,15 @@ pub struct Checkup {
     pub brokers: usize,
     /// Topics that the user may see.
     pub topics: usize,
-    /// The partitions of the broker that has the most replicas. The more there are, the longer clients wait.
+    /// The partitions of the broker that has the most replicas. The more there are, the longer
+    /// clients wait.
     pub partitions_per_broker: u64,
-    /// Whether no other broker could lead after a failure: there is none, or each partition has a single replica.
+    /// Whether no other broker could lead after a failure: there is none, or each partition has a
+    /// single replica.
     pub lacks_other_replicas: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
-    /// The brokers that Kafka lists as running, but that do not answer at their advertised address, with that address. Only
-    /// `tanist doctor` tries this, because a node sees it all the time.
+    /// The brokers that Kafka lists as running, but that do not answer at their advertised address,
+    /// with that address. Only `tanist doctor` tries this, because a node sees it all the time.
     pub unreachable: BTreeMap<BrokerId, String>,
     /// Kafka's `broker.session.timeout.ms`, or its default if this user may not read it.
     #[serde(with = "Millis", rename = "session_timeout_ms")]
@@ -70,7 +74,9 @@ pub enum ModeSource {
 }
 
 /// Something that Tanist does if Kafka allows it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Ability {
     ReadMetadata,
@@ -105,7 +111,18 @@ pub enum Access {
 
 /// A failure of one broker.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema, clap::ValueEnum,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    clap::ValueEnum,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerFailure {
@@ -124,7 +141,8 @@ pub enum BrokerFailure {
 const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
 const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 
-/// How long librdkafka waits for an answer by default (`socket.timeout.ms`). The Java client waits half as long.
+/// How long librdkafka waits for an answer by default (`socket.timeout.ms`). The Java client waits
+/// half as long.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long clients need to find the new leaders after their connections were closed.
@@ -164,7 +182,8 @@ pub struct Outlook {
     pub acks_all: Outage,
     /// For reads, and for writes with acks=1, if Tanist's mode is `auto`.
     pub others: Outage,
-    /// For producers that were connected to the broker before it failed, with the default timeout of librdkafka.
+    /// For producers that were connected to the broker before it failed, with the default timeout
+    /// of librdkafka.
     pub connected: Outage,
     /// For all clients, if Kafka is left alone.
     pub without_tanist: Outage,
@@ -189,7 +208,8 @@ pub struct OutageFactors {
     pub session_timeout: Duration,
     pub moves_leadership: bool,
     pub has_fast_failover: bool,
-    /// Whether all partitions work again when their leaders have removed the followers that do not copy.
+    /// Whether all partitions work again when their leaders have removed the followers that do not
+    /// copy.
     pub smaller_isr_helps: bool,
     /// `detect.timeout`
     pub timeout: Duration,
@@ -209,12 +229,18 @@ pub struct CheckupView {
 
 impl From<Checkup> for CheckupView {
     fn from(checkup: Checkup) -> Self {
-        Self { outlooks: checkup.outlooks(), improvements: checkup.improvements(), checkup }
+        Self {
+            outlooks: checkup.outlooks(),
+            improvements: checkup.improvements(),
+            checkup,
+        }
     }
 }
 
 /// Something that the operator can do to shorten outages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Improvement {
     Grant(Ability),
@@ -242,7 +268,9 @@ impl Ability {
         match self {
             Self::ReadMetadata | Self::ReadLogEnds => ("Describe", "all topics"),
             Self::ReadTopicSettings => ("DescribeConfigs", "all topics"),
-            Self::ReadQuorum | Self::ReadReassignments | Self::ReadLogDirs => ("Describe", "the cluster"),
+            Self::ReadQuorum | Self::ReadReassignments | Self::ReadLogDirs => {
+                ("Describe", "the cluster")
+            }
             Self::MoveLeadership | Self::RemoveFromIsr => ("Alter", "the cluster"),
             Self::AddPartitions => ("Alter", "all topics"),
             Self::ChangeTopicSettings => ("AlterConfigs", "all topics"),
@@ -253,7 +281,13 @@ impl Ability {
 
     /// Returns whether only `tanist change` and the repair of lost replicas need it.
     fn is_only_for_changes(self) -> bool {
-        matches!(self, Self::AddPartitions | Self::ChangeTopicSettings | Self::CreateTopics | Self::ThrottleCopies)
+        matches!(
+            self,
+            Self::AddPartitions
+                | Self::ChangeTopicSettings
+                | Self::CreateTopics
+                | Self::ThrottleCopies
+        )
     }
 
     /// Returns whether failovers work without it.
@@ -268,7 +302,9 @@ impl BrokerFailure {
         match kind {
             FindingKind::BrokerCrashed | FindingKind::LeaderUnreachable => Some(Self::Crash),
             FindingKind::BrokerUnresponsive => Some(Self::Hang),
-            FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
+            FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped => {
+                Some(Self::ClientsCutOff)
+            }
             FindingKind::DiskStalled => Some(Self::DiskStalled),
             FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
             FindingKind::SlowFollower
@@ -283,10 +319,13 @@ impl BrokerFailure {
 
     /// Returns its name on the command line.
     pub fn word(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value()
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
     }
 
-    /// Returns whether the process no longer works at all. Only then does Kafka itself replace the broker.
+    /// Returns whether the process no longer works at all. Only then does Kafka itself replace the
+    /// broker.
     pub fn stops_process(self) -> bool {
         matches!(self, Self::Crash | Self::Hang)
     }
@@ -296,17 +335,22 @@ impl BrokerFailure {
         self.stops_process() || self == Self::DiskStalled
     }
 
-    /// Estimates how long writes with acks=all wait after a crash, if Tanist's mode is `auto` and it has all rights.
+    /// Estimates how long writes with acks=all wait after a crash, if Tanist's mode is `auto` and
+    /// it has all rights.
     pub fn crash_with_tanist(partitions: u64) -> Duration {
         Duration::from_millis(CrashOutage::of(partitions).acks_all_ms)
     }
 
-    /// Estimates how long clients wait if Kafka is left alone. `partitions` are those of the broker, as leader or follower.
-    /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
+    /// Estimates how long clients wait if Kafka is left alone. `partitions` are those of the
+    /// broker, as leader or follower. `session_timeout` is Kafka's `broker.session.timeout.ms`.
     pub fn outage_without_tanist(self, partitions: u64, session_timeout: Duration) -> Outage {
         match self {
-            Self::Crash | Self::Hang => Outage::About(CrashOutage::of(partitions).kafka_alone(session_timeout)),
-            Self::ClientsCutOff | Self::DiskStalled | Self::FollowersCutOff => Outage::UntilRepaired,
+            Self::Crash | Self::Hang => {
+                Outage::About(CrashOutage::of(partitions).kafka_alone(session_timeout))
+            }
+            Self::ClientsCutOff | Self::DiskStalled | Self::FollowersCutOff => {
+                Outage::UntilRepaired
+            }
         }
     }
 }
@@ -318,7 +362,10 @@ impl Checkup {
     }
 
     fn missing_rights(&self) -> impl Iterator<Item = Ability> {
-        let missing = self.access.iter().filter(|(_, access)| **access == Access::MissingRight);
+        let missing = self
+            .access
+            .iter()
+            .filter(|(_, access)| **access == Access::MissingRight);
         missing.map(|(ability, _)| *ability)
     }
 
@@ -330,9 +377,12 @@ impl Checkup {
     pub fn no_fast_failover(&self) -> Option<NoFastFailover> {
         match self.settings.fast_failover {
             FastFailover::Never => Some(NoFastFailover::SwitchedOff),
-            FastFailover::Tested if !self.release.is_tested() => Some(NoFastFailover::UntestedRelease),
+            FastFailover::Tested if !self.release.is_tested() => {
+                Some(NoFastFailover::UntestedRelease)
+            }
             FastFailover::Tested | FastFailover::Always => {
-                let lacks_right = self.access.get(&Ability::ReadTopicSettings) == Some(&Access::MissingRight);
+                let lacks_right =
+                    self.access.get(&Ability::ReadTopicSettings) == Some(&Access::MissingRight);
                 lacks_right.then_some(NoFastFailover::MinIsrUnknown)
             }
         }
@@ -344,7 +394,8 @@ impl Checkup {
             partitions: self.partitions_per_broker,
             session_timeout: self.session_timeout,
             moves_leadership: self.may(Ability::MoveLeadership),
-            has_fast_failover: self.may(Ability::RemoveFromIsr) && self.no_fast_failover().is_none(),
+            has_fast_failover: self.may(Ability::RemoveFromIsr)
+                && self.no_fast_failover().is_none(),
             smaller_isr_helps: false,
             timeout: self.settings.timeout,
             isolate_after: self.settings.isolate_after,
@@ -352,19 +403,32 @@ impl Checkup {
         let outlook = |failure: &BrokerFailure| {
             let (failure, wait) = (*failure, Outage::UntilRepaired);
             if self.lacks_other_replicas {
-                return Outlook { failure, acks_all: wait, others: wait, connected: wait, without_tanist: wait };
+                return Outlook {
+                    failure,
+                    acks_all: wait,
+                    others: wait,
+                    connected: wait,
+                    without_tanist: wait,
+                };
             }
             factors.outlook(failure)
         };
         // Without followers, none can be cut off.
-        let can_happen =
-            |failure: &&BrokerFailure| !self.lacks_other_replicas || **failure != BrokerFailure::FollowersCutOff;
-        BrokerFailure::value_variants().iter().filter(can_happen).map(outlook).collect()
+        let can_happen = |failure: &&BrokerFailure| {
+            !self.lacks_other_replicas || **failure != BrokerFailure::FollowersCutOff
+        };
+        BrokerFailure::value_variants()
+            .iter()
+            .filter(can_happen)
+            .map(outlook)
+            .collect()
     }
 
     /// Returns what would shorten outages. Leaves out what this cluster does not offer.
     pub fn improvements(&self) -> BTreeSet<Improvement> {
-        let missing = self.missing_rights().filter(|ability| !ability.is_only_for_changes());
+        let missing = self
+            .missing_rights()
+            .filter(|ability| !ability.is_only_for_changes());
         let mut found: BTreeSet<Improvement> = missing.map(Improvement::Grant).collect();
         let can_move = self.access.get(&Ability::MoveLeadership) != Some(&Access::NotOffered);
         if can_move && !self.lacks_other_replicas && self.settings.mode != Mode::Auto {
@@ -377,22 +441,36 @@ impl Checkup {
 impl OutageFactors {
     /// Estimates how long clients wait after a failure.
     pub fn outlook(&self, failure: BrokerFailure) -> Outlook {
-        let without_tanist = match failure.outage_without_tanist(self.partitions, self.session_timeout) {
-            Outage::UntilRepaired if self.smaller_isr_helps => Outage::About(ISR_SHRINKS_AFTER),
-            outage => outage,
+        let without_tanist =
+            match failure.outage_without_tanist(self.partitions, self.session_timeout) {
+                Outage::UntilRepaired if self.smaller_isr_helps => Outage::About(ISR_SHRINKS_AFTER),
+                outage => outage,
+            };
+        let [acks_all, others] = if self.moves_leadership {
+            self.with_tanist(failure).map(Outage::About)
+        } else {
+            [without_tanist; 2]
         };
-        let [acks_all, others] =
-            if self.moves_leadership { self.with_tanist(failure).map(Outage::About) } else { [without_tanist; 2] };
         // New leaders do not free a producer that waits for an answer of a broker that hangs.
-        let freed_after = self.isolate_after.map_or(CLIENT_TIMEOUT, |after| CLIENT_TIMEOUT.min(after + RECONNECT_TIME));
+        let freed_after = self.isolate_after.map_or(CLIENT_TIMEOUT, |after| {
+            CLIENT_TIMEOUT.min(after + RECONNECT_TIME)
+        });
         let connected = match (failure, acks_all) {
             (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
                 Outage::About(time.max(freed_after))
             }
-            (BrokerFailure::ClientsCutOff, Outage::About(time)) => Outage::About(time.max(CLIENT_TIMEOUT)),
+            (BrokerFailure::ClientsCutOff, Outage::About(time)) => {
+                Outage::About(time.max(CLIENT_TIMEOUT))
+            }
             _ => acks_all,
         };
-        Outlook { failure, acks_all, others, connected, without_tanist }
+        Outlook {
+            failure,
+            acks_all,
+            others,
+            connected,
+            without_tanist,
+        }
     }
 
     /// Returns the time for writes with acks=all, and that for other requests.
@@ -401,20 +479,35 @@ impl OutageFactors {
         let kafka_alone = times.kafka_alone(self.session_timeout);
         let [fast, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
         // A failed broker blocks writes with acks=all until it has left the ISR.
-        let acks_all = if self.has_fast_failover { fast } else { kafka_alone };
+        let acks_all = if self.has_fast_failover {
+            fast
+        } else {
+            kafka_alone
+        };
         // Kafka does not wait for Tanist.
         let after = |detection: Duration, time: Duration| (detection + time).min(kafka_alone);
         match failure {
             BrokerFailure::Crash => [acks_all, others].map(|time| after(Duration::ZERO, time)),
             BrokerFailure::Hang => [acks_all, others].map(|time| after(self.timeout, time)),
-            // Its packets are lost, so Tanist waits for the timeout. The broker returns to the ISR at once.
+            // Its packets are lost, so Tanist waits for the timeout. The broker returns to the ISR
+            // at once.
             BrokerFailure::ClientsCutOff => [self.timeout + others; 2],
             BrokerFailure::DiskStalled => {
-                // Without a fast failover, the new leaders remove the broker from the ISRs after `replica.lag.time.max.ms`.
-                let blocked_for = if self.has_fast_failover { fast } else { ISR_SHRINKS_AFTER };
-                [DISK_STALL_NOTICED_AFTER + blocked_for, DISK_STALL_NOTICED_AFTER + others]
+                // Without a fast failover, the new leaders remove the broker from the ISRs after
+                // `replica.lag.time.max.ms`.
+                let blocked_for = if self.has_fast_failover {
+                    fast
+                } else {
+                    ISR_SHRINKS_AFTER
+                };
+                [
+                    DISK_STALL_NOTICED_AFTER + blocked_for,
+                    DISK_STALL_NOTICED_AFTER + others,
+                ]
             }
-            BrokerFailure::FollowersCutOff => [CUT_OFF_FOLLOWERS_NOTICED_AFTER + others, Duration::ZERO],
+            BrokerFailure::FollowersCutOff => {
+                [CUT_OFF_FOLLOWERS_NOTICED_AFTER + others, Duration::ZERO]
+            }
         }
     }
 }
@@ -431,26 +524,41 @@ struct CrashOutage {
 }
 
 impl CrashOutage {
-    /// Medians of trials on two cores, in the order of the fields. `BENCHMARKS.md` has the first two.
+    /// Medians of trials on two cores, in the order of the fields. `BENCHMARKS.md` has the first
+    /// two.
     ///
-    /// With 2,000 partitions, only writes with acks=all were measured. Other requests never wait longer.
-    const MEASURED: [Self; 3] =
-        [Self::new(6, 230, 180, 8_930), Self::new(500, 610, 370, 9_950), Self::new(2_000, 9_000, 9_000, 17_000)];
+    /// With 2,000 partitions, only writes with acks=all were measured. Other requests never wait
+    /// longer.
+    const MEASURED: [Self; 3] = [
+        Self::new(6, 230, 180, 8_930),
+        Self::new(500, 610, 370, 9_950),
+        Self::new(2_000, 9_000, 9_000, 17_000),
+    ];
 
     const fn new(partitions: u64, acks_all_ms: u64, others_ms: u64, kafka_alone_ms: u64) -> Self {
-        Self { partitions, acks_all_ms, others_ms, kafka_alone_ms }
+        Self {
+            partitions,
+            acks_all_ms,
+            others_ms,
+            kafka_alone_ms,
+        }
     }
 
     /// With a shorter session timeout, Kafka notices dead brokers sooner.
     fn kafka_alone(self, session_timeout: Duration) -> Duration {
-        (Duration::from_millis(self.kafka_alone_ms) + session_timeout).saturating_sub(DEFAULT_SESSION_TIMEOUT)
+        (Duration::from_millis(self.kafka_alone_ms) + session_timeout)
+            .saturating_sub(DEFAULT_SESSION_TIMEOUT)
     }
 
-    /// Estimates the times for another number of partitions: on a straight line between two measurements, rounded to
-    /// 100 ms. Beyond the last measurement, they stay the same.
+    /// Estimates the times for another number of partitions: on a straight line between two
+    /// measurements, rounded to 100 ms. Beyond the last measurement, they stay the same.
     fn of(partitions: u64) -> Self {
         let [small, medium, large] = Self::MEASURED;
-        let (below, above) = if partitions < medium.partitions { (small, medium) } else { (medium, large) };
+        let (below, above) = if partitions < medium.partitions {
+            (small, medium)
+        } else {
+            (medium, large)
+        };
         let partitions = partitions.clamp(below.partitions, above.partitions);
         let estimate = |ms: fn(Self) -> u64| {
             let growth = (ms(above) - ms(below)) * (partitions - below.partitions);
@@ -470,7 +578,10 @@ mod tests {
     use super::*;
 
     fn checkup(mode: Mode, refused: &[(Ability, Access)]) -> Checkup {
-        let mut access: BTreeMap<_, _> = Ability::ALL.into_iter().map(|ability| (ability, Access::Allowed)).collect();
+        let mut access: BTreeMap<_, _> = Ability::ALL
+            .into_iter()
+            .map(|ability| (ability, Access::Allowed))
+            .collect();
         access.extend(refused.iter().cloned());
         Checkup {
             cluster: "c".to_owned(),
@@ -497,26 +608,56 @@ mod tests {
     }
 
     fn crash(checkup: &Checkup) -> [Outage; 3] {
-        let outlook = checkup.outlooks().into_iter().find(|outlook| outlook.failure == BrokerFailure::Crash).unwrap();
+        let outlook = checkup
+            .outlooks()
+            .into_iter()
+            .find(|outlook| outlook.failure == BrokerFailure::Crash)
+            .unwrap();
         [outlook.acks_all, outlook.others, outlook.without_tanist]
     }
 
     #[test]
     fn waits_are_short_only_if_tanist_may_act() {
         let outages = |ms: [u64; 3]| ms.map(|ms| Outage::About(Duration::from_millis(ms)));
-        assert_eq!(crash(&checkup(Mode::Auto, &[])), outages([600, 400, 10_000]));
+        assert_eq!(
+            crash(&checkup(Mode::Auto, &[])),
+            outages([600, 400, 10_000])
+        );
         let alone = outages([10_000; 3]);
-        assert_eq!(crash(&checkup(Mode::Auto, &[(Ability::MoveLeadership, Access::MissingRight)])), alone);
-        assert_eq!(crash(&checkup(Mode::Observe, &[])), outages([600, 400, 10_000]), "the forecast is for mode auto");
-        let refused = [(Ability::RemoveFromIsr, Access::Refused("duplicate partition".to_owned()))];
-        assert_eq!(crash(&checkup(Mode::Auto, &refused)), outages([10_000, 400, 10_000]));
+        assert_eq!(
+            crash(&checkup(
+                Mode::Auto,
+                &[(Ability::MoveLeadership, Access::MissingRight)]
+            )),
+            alone
+        );
+        assert_eq!(
+            crash(&checkup(Mode::Observe, &[])),
+            outages([600, 400, 10_000]),
+            "the forecast is for mode auto"
+        );
+        let refused = [(
+            Ability::RemoveFromIsr,
+            Access::Refused("duplicate partition".to_owned()),
+        )];
+        assert_eq!(
+            crash(&checkup(Mode::Auto, &refused)),
+            outages([10_000, 400, 10_000])
+        );
     }
 
     #[test]
     fn acks_all_waits_for_kafka_without_a_fast_failover() {
         let acks_all_ms = |fast_failover, release| {
             let usual = checkup(Mode::Auto, &[]);
-            let checkup = Checkup { release, settings: CheckupSettings { fast_failover, ..usual.settings }, ..usual };
+            let checkup = Checkup {
+                release,
+                settings: CheckupSettings {
+                    fast_failover,
+                    ..usual.settings
+                },
+                ..usual
+            };
             crash(&checkup)[0].time().unwrap().as_millis()
         };
         assert_eq!(acks_all_ms(FastFailover::Never, KafkaRelease::V4_4), 10_000);
@@ -526,16 +667,30 @@ mod tests {
 
     #[test]
     fn shorter_session_timeout_shortens_outages_without_tanist() {
-        let checkup = Checkup { session_timeout: Duration::from_secs(3), ..checkup(Mode::Auto, &[]) };
-        assert_eq!(crash(&checkup).map(Outage::time), [600, 400, 4_000].map(|ms| Some(Duration::from_millis(ms))));
+        let checkup = Checkup {
+            session_timeout: Duration::from_secs(3),
+            ..checkup(Mode::Auto, &[])
+        };
+        assert_eq!(
+            crash(&checkup).map(Outage::time),
+            [600, 400, 4_000].map(|ms| Some(Duration::from_millis(ms)))
+        );
     }
 
     #[test]
     fn failovers_need_three_rights() {
-        let lacks = |ability| checkup(Mode::Auto, &[(ability, Access::MissingRight)]).lacks_rights();
-        let needed: BTreeSet<_> =
-            Ability::ALL.into_iter().filter(|ability| lacks(*ability)).map(Ability::right).collect();
-        let expected = [("Alter", "the cluster"), ("Describe", "the cluster"), ("Describe", "all topics")];
+        let lacks =
+            |ability| checkup(Mode::Auto, &[(ability, Access::MissingRight)]).lacks_rights();
+        let needed: BTreeSet<_> = Ability::ALL
+            .into_iter()
+            .filter(|ability| lacks(*ability))
+            .map(Ability::right)
+            .collect();
+        let expected = [
+            ("Alter", "the cluster"),
+            ("Describe", "the cluster"),
+            ("Describe", "all topics"),
+        ];
         assert_eq!(needed, BTreeSet::from(expected));
     }
 
@@ -547,23 +702,46 @@ mod tests {
         });
         let small = (200, 8_900);
         let large = (9_000, 17_000);
-        assert_eq!(waits, [small, small, (400, 9_400), (600, 10_000), (4_800, 13_500), large, large]);
+        assert_eq!(
+            waits,
+            [
+                small,
+                small,
+                (400, 9_400),
+                (600, 10_000),
+                (4_800, 13_500),
+                large,
+                large
+            ]
+        );
     }
 
     #[test]
     fn improvements_name_missing_rights_and_settings() {
         let nothing = checkup(Mode::Auto, &[]).improvements();
         assert!(nothing.is_empty(), "{nothing:?}");
-        let optional = checkup(Mode::Auto, &[(Ability::CreateTopics, Access::MissingRight)]).improvements();
+        let optional =
+            checkup(Mode::Auto, &[(Ability::CreateTopics, Access::MissingRight)]).improvements();
         assert!(optional.is_empty(), "{optional:?}");
-        let found = checkup(Mode::Observe, &[(Ability::MoveLeadership, Access::MissingRight)]).improvements();
-        let expected = [Improvement::Grant(Ability::MoveLeadership), Improvement::SetModeAuto];
+        let found = checkup(
+            Mode::Observe,
+            &[(Ability::MoveLeadership, Access::MissingRight)],
+        )
+        .improvements();
+        let expected = [
+            Improvement::Grant(Ability::MoveLeadership),
+            Improvement::SetModeAuto,
+        ];
         assert_eq!(found, BTreeSet::from(expected));
     }
 
     #[test]
     fn managed_service_without_elections_gets_no_advice_to_act() {
-        let found = checkup(Mode::Observe, &[(Ability::MoveLeadership, Access::NotOffered)]).improvements();
+        let found = checkup(
+            Mode::Observe,
+            &[(Ability::MoveLeadership, Access::NotOffered)],
+        )
+        .improvements();
         assert!(found.is_empty(), "{found:?}");
     }
 }

@@ -18,8 +18,8 @@ pub type ReplicaOrders = BTreeMap<PartitionId, Vec<BrokerId>>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Demotion {
     pub by: Actor,
-    /// From then on, Tanist promotes the broker as soon as it is in sync and no planned work goes on. With `None`, a
-    /// person has to promote it.
+    /// From then on, Tanist promotes the broker as soon as it is in sync and no planned work goes
+    /// on. With `None`, a person has to promote it.
     pub until: Option<LogTime>,
     /// The same in milliseconds since 1970 UTC, for people and for other programs.
     pub until_wall_ms: Option<u64>,
@@ -37,12 +37,16 @@ pub enum DemotionEnd {
         #[serde(with = "Millis", rename = "lasts_ms")]
         lasts: Duration,
     },
-    /// When the planned work on it is over. If the broker is demoted already, the end of that demotion applies too.
+    /// When the planned work on it is over. If the broker is demoted already, the end of that
+    /// demotion applies too.
     AfterWork,
 }
 
 /// Returns the replicas with the demoted ones at the end, where Kafka elects them last.
-pub fn with_demoted_last(replicas: &[BrokerId], is_demoted: impl Fn(&BrokerId) -> bool) -> Vec<BrokerId> {
+pub fn with_demoted_last(
+    replicas: &[BrokerId],
+    is_demoted: impl Fn(&BrokerId) -> bool,
+) -> Vec<BrokerId> {
     let mut replicas = replicas.to_vec();
     replicas.sort_by_key(is_demoted);
     replicas

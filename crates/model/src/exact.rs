@@ -1,10 +1,10 @@
 //! Subtraction whose result cannot be negative.
 
-/// For a difference that only a bug could make negative. If a negative difference is possible and means "none", as between two
-/// readings of different age, use `saturating_sub`.
+/// For a difference that only a bug could make negative. If a negative difference is possible and
+/// means "none", as between two readings of different age, use `saturating_sub`.
 pub trait Minus {
-    /// Panics in tests and in the simulator if `smaller` is larger. A release returns zero then, because a node must not
-    /// stop during an outage.
+    /// Panics in tests and in the simulator if `smaller` is larger. A release returns zero then,
+    /// because a node must not stop during an outage.
     fn minus(self, smaller: Self) -> Self;
 }
 

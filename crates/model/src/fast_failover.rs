@@ -1,7 +1,9 @@
-//! Fast failovers: Tanist takes a failed broker out of the ISRs, so that writes with `acks=all` need not wait for it.
+//! Fast failovers: Tanist takes a failed broker out of the ISRs, so that writes with `acks=all`
+//! need not wait for it.
 //!
-//! Kafka does not document the request for this. If it arrives late, it can cost a partition its replica on the failed
-//! broker. `docs/kafka-behaviour.md` explains the request, and how Tanist prevents that.
+//! Kafka does not document the request for this. If it arrives late, it can cost a partition its
+//! replica on the failed broker. `docs/kafka-behaviour.md` explains the request, and how Tanist
+//! prevents that.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -42,10 +44,13 @@ pub enum FastFailover {
     Always,
 }
 
-/// A Kafka release, named by the highest `metadata.version` that a broker supports (KIP-778), or 0 if it names none.
+/// A Kafka release, named by the highest `metadata.version` that a broker supports (KIP-778), or 0
+/// if it names none.
 ///
 /// Patch releases have the same number. The controllers can run another release than the brokers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct KafkaRelease(pub i16);
 
@@ -56,8 +61,12 @@ impl KafkaRelease {
     pub const V4_4: Self = Self(33);
 
     /// `make differential` has recorded what each of these does with the request.
-    pub const TESTED: [(Self, &str); 4] =
-        [(Self::V3_9, "3.9"), (Self::V4_1, "4.1"), (Self::V4_3, "4.3"), (Self::V4_4, "4.4")];
+    pub const TESTED: [(Self, &str); 4] = [
+        (Self::V3_9, "3.9"),
+        (Self::V4_1, "4.1"),
+        (Self::V4_3, "4.3"),
+        (Self::V4_4, "4.4"),
+    ];
 
     pub fn is_tested(self) -> bool {
         Self::TESTED.iter().any(|(tested, _)| *tested == self)
@@ -74,15 +83,17 @@ impl fmt::Display for KafkaRelease {
     }
 }
 
-/// Partitions that get no fast failover. Their writes with `acks=all` wait until Kafka itself removes the failed broker
-/// from the ISR.
+/// Partitions that get no fast failover. Their writes with `acks=all` wait until Kafka itself
+/// removes the failed broker from the ISR.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct LeftInIsr {
     pub why: NoFastFailover,
     pub partitions: PartitionSet,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum NoFastFailover {
     /// `act.fast_failover` is `never`.
@@ -112,8 +123,8 @@ pub enum NoFastFailover {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct OpenRequest {
     pub partitions: PartitionSet,
-    /// The brokers that may still pass the request on to the controllers. Empty if Kafka has answered it, but has begun
-    /// to remove replicas.
+    /// The brokers that may still pass the request on to the controllers. Empty if Kafka has
+    /// answered it, but has begun to remove replicas.
     pub held_by: BTreeSet<BrokerId>,
 }
 
@@ -122,7 +133,8 @@ pub struct OpenRequest {
 #[serde(rename_all = "snake_case")]
 pub enum RequestEnd {
     Answered,
-    /// The brokers that may have held it have stopped, or have been connected to the controllers for long enough.
+    /// The brokers that may have held it have stopped, or have been connected to the controllers
+    /// for long enough.
     NoLongerHeld,
     /// A broker may still hold it, but Tanist has waited for 30 minutes, and repairs must go on.
     GivenUp,

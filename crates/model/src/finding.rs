@@ -24,7 +24,8 @@ pub struct Finding {
     /// Partitions that the broker leads.
     pub partitions_led: u32,
     pub unreachable_brokers: u32,
-    /// Time since the first vote that the broker is unreachable. For a gray failure, the time since its first sign.
+    /// Time since the first vote that the broker is unreachable. For a gray failure, the time since
+    /// its first sign.
     #[serde(with = "Millis", rename = "unreachable_for_ms")]
     pub unreachable_for: Duration,
 }
@@ -55,20 +56,23 @@ pub enum FindingKind {
     LeaderUnreachable,
     /// The broker refuses connections and lags in the metadata log: its process has ended.
     BrokerCrashed,
-    /// The broker does not answer and lags in the metadata log: the process is frozen, or the host is down or cut off.
+    /// The broker does not answer and lags in the metadata log: the process is frozen, or the host
+    /// is down or cut off.
     BrokerUnresponsive,
     /// The broker is unreachable for clients but still follows the metadata log.
     ClientListenerUnreachable,
-    /// The broker answers and reaches the controllers, but stores neither the metadata log nor records.
+    /// The broker answers and reaches the controllers, but stores neither the metadata log nor
+    /// records.
     DiskStalled,
     /// The broker leads and answers, but no follower copies from it.
     FollowersCutOff,
-    /// The broker answers and is in sync according to Kafka, but does not copy from several leaders.
+    /// The broker answers and is in sync according to Kafka, but does not copy from several
+    /// leaders.
     SlowFollower,
     /// The broker seems healthy, but clients have stopped writing to it, and only to it.
     ClientWritesStopped,
-    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its disk has stalled while
-    /// clients write nothing.
+    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its
+    /// disk has stalled while clients write nothing.
     MetadataLagging,
     /// The broker answers but is unregistered, so it needs a restart.
     UnregisteredButRunning,
@@ -91,7 +95,8 @@ pub struct Vote {
     pub gray_failure: Option<GrayFailure>,
 }
 
-/// What one node has seen of a broker that answers, but does not do its work. Kafka does not notice such a failure.
+/// What one node has seen of a broker that answers, but does not do its work. Kafka does not notice
+/// such a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrayFailure {
     /// A kind for which [`FindingKind::is_gray`] holds.
@@ -99,21 +104,26 @@ pub struct GrayFailure {
     /// Time since its first sign.
     #[serde(with = "Millis", rename = "lasts_ms")]
     pub lasts: Duration,
-    /// How many partitions show it. It can affect more, because Tanist reads only some of them every second.
+    /// How many partitions show it. It can affect more, because Tanist reads only some of them
+    /// every second.
     pub partitions: u32,
     /// `false` if the same signs can have a harmless cause. A person then decides.
     pub is_certain: bool,
-    /// The records that producers with acks=1 keep adding, and that no follower has. Another leader would delete them.
+    /// The records that producers with acks=1 keep adding, and that no follower has. Another leader
+    /// would delete them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub acks_one_records: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Ballot {
     /// The node reports the broker as unreachable.
     Unreachable,
-    /// The broker answered a request that the node sent after the broker was first reported as unreachable.
+    /// The broker answered a request that the node sent after the broker was first reported as
+    /// unreachable.
     Reachable,
     /// The node reports neither, for example because the broker is late.
     Undecided,
@@ -129,7 +139,8 @@ pub enum Ballot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CatchUpResult {
     pub state: MetadataLagState,
-    /// Metadata records since the broker became unreachable, as counted by the node that saw most of them.
+    /// Metadata records since the broker became unreachable, as counted by the node that saw most
+    /// of them.
     pub records_since_unreachable: u32,
     /// Whether the broker lagged behind any of these records.
     pub lagged_since_unreachable: bool,
@@ -140,12 +151,21 @@ pub struct CatchUpResult {
 impl Finding {
     /// See [`GrayFailure::acks_one_records`]. The node that has seen most counts.
     pub fn acks_one_records(&self) -> u64 {
-        self.votes.values().filter_map(|vote| vote.gray_failure).map(|seen| seen.acks_one_records).max().unwrap_or(0)
+        self.votes
+            .values()
+            .filter_map(|vote| vote.gray_failure)
+            .map(|seen| seen.acks_one_records)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns how many partitions need a new leader because of this failure.
     pub fn leaders_to_replace(&self) -> u32 {
-        if self.kind == FindingKind::SlowFollower { 0 } else { self.partitions_led }
+        if self.kind == FindingKind::SlowFollower {
+            0
+        } else {
+            self.partitions_led
+        }
     }
 }
 
@@ -164,7 +184,9 @@ impl FindingKind {
             Self::SlowFollower => format!("{broker} does not copy from other brokers"),
             Self::ClientWritesStopped => format!("clients have stopped writing to {broker}"),
             Self::MetadataLagging => format!("{broker} lags in the metadata log"),
-            Self::UnregisteredButRunning => format!("{broker} runs but is not registered with Kafka"),
+            Self::UnregisteredButRunning => {
+                format!("{broker} runs but is not registered with Kafka")
+            }
             Self::ConflictingViews => format!("the Tanist nodes disagree about {broker}"),
             Self::Unknown => format!("the Tanist nodes cannot judge {broker}"),
         }
@@ -174,13 +196,22 @@ impl FindingKind {
     pub fn is_failure(self) -> bool {
         matches!(
             self,
-            Self::LeaderUnreachable | Self::BrokerCrashed | Self::BrokerUnresponsive | Self::ClientListenerUnreachable
+            Self::LeaderUnreachable
+                | Self::BrokerCrashed
+                | Self::BrokerUnresponsive
+                | Self::ClientListenerUnreachable
         )
     }
 
     /// Returns `true` if the broker answers Tanist, but writes do not work because of it.
     pub fn is_gray(self) -> bool {
-        matches!(self, Self::DiskStalled | Self::FollowersCutOff | Self::SlowFollower | Self::ClientWritesStopped)
+        matches!(
+            self,
+            Self::DiskStalled
+                | Self::FollowersCutOff
+                | Self::SlowFollower
+                | Self::ClientWritesStopped
+        )
     }
 
     /// Returns `true` if the broker keeps connections open, but does not answer the writes on them.

@@ -1,6 +1,7 @@
 //! Sample values for the tests of all crates.
 //!
-//! The records show a failover with its failback, then a pause during which the guard stops a second plan.
+//! The records show a failover with its failback, then a pause during which the guard stops a
+//! second plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use super::fast_failover::FastFailover;
 use crate::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeSummary};
 use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use crate::ids::{
-    BrokerId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch, NodeId, Offset, PartitionId,
-    Person, Rack, RecordIndex, RequestId, Term, TopicId,
+    BrokerId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch, NodeId,
+    Offset, PartitionId, Person, Rack, RecordIndex, RequestId, Term, TopicId,
 };
 use crate::maintenance::Maintenances;
 use crate::notification::{AlertLevel, Notification};
@@ -21,12 +22,13 @@ use crate::operator::restart_check::Interruption;
 use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
 use crate::per_replica::PerReplica;
 use crate::plan::{
-    Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin, OriginalAssignment, Plan,
-    Precondition, Promotion, RecordsAtRisk, Risk, Score, Step, StepCondition,
+    Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin,
+    OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Risk, Score, Step,
+    StepCondition,
 };
 use crate::record::{
-    Body, DecidedAction, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, Resolution, StepOutcome,
-    StepRefusal, StepStatus, TimelineEntry,
+    Body, DecidedAction, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record,
+    Resolution, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
 use crate::restart::{Restart, RestartOptions, RestartPhase, RestartStatus};
 use crate::review::{ProceedReason, ReviewOutcome};
@@ -48,7 +50,13 @@ pub fn b(id: i32) -> BrokerId {
 }
 
 pub fn orders(numbers: impl IntoIterator<Item = i32>) -> PartitionSet {
-    numbers.into_iter().map(|number| PartitionId { topic: ORDERS, number }).collect()
+    numbers
+        .into_iter()
+        .map(|number| PartitionId {
+            topic: ORDERS,
+            number,
+        })
+        .collect()
 }
 
 /// Returns all records.
@@ -66,30 +74,85 @@ pub fn history() -> Vec<(RecordIndex, Record)> {
         },
     ]);
     let bodies = [
-        (0, None, Body::Initialized { cluster: ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()) }),
+        (
+            0,
+            None,
+            Body::Initialized {
+                cluster: ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
+            },
+        ),
         (1, None, Body::LeaderElected),
         (2, None, Body::PolicyChanged { settings }),
-        (127_040, c4, Body::IncidentOpened(finding(FindingKind::LeaderUnreachable, b(1)))),
+        (
+            127_040,
+            c4,
+            Body::IncidentOpened(finding(FindingKind::LeaderUnreachable, b(1))),
+        ),
         (127_041, c4, Body::Decided(Box::new(acted()))),
-        (127_300, c4, Body::IncidentReclassified { from: FindingKind::LeaderUnreachable, to: crashed() }),
+        (
+            127_300,
+            c4,
+            Body::IncidentReclassified {
+                from: FindingKind::LeaderUnreachable,
+                to: crashed(),
+            },
+        ),
         (127_460, c4, Body::Outcome(outcome())),
-        (600_000, c4, Body::IncidentClosed { resolution: Resolution::FailedBack }),
-        (1_200_000, None, Body::Paused { by: olga.clone(), reason: "moving racks".to_owned(), request: RequestId(1) }),
+        (
+            600_000,
+            c4,
+            Body::IncidentClosed {
+                resolution: Resolution::FailedBack,
+            },
+        ),
+        (
+            1_200_000,
+            None,
+            Body::Paused {
+                by: olga.clone(),
+                reason: "moving racks".to_owned(),
+                request: RequestId(1),
+            },
+        ),
         (1_260_000, c10, Body::IncidentOpened(unresponsive())),
-        (1_260_002, c10, Body::Decided(Box::new(nothing(held.clone())))),
-        (1_320_000, c10, Body::InactionRepeated { why: held, rounds: 240, duration: Duration::from_secs(60) }),
+        (
+            1_260_002,
+            c10,
+            Body::Decided(Box::new(nothing(held.clone()))),
+        ),
+        (
+            1_320_000,
+            c10,
+            Body::InactionRepeated {
+                why: held,
+                rounds: 240,
+                duration: Duration::from_secs(60),
+            },
+        ),
         (1_320_001, c10, Body::Alert { alert: alert() }),
-        (1_800_000, None, Body::Resumed { by: olga, request: RequestId(2) }),
+        (
+            1_800_000,
+            None,
+            Body::Resumed {
+                by: olga,
+                request: RequestId(2),
+            },
+        ),
     ];
     let records = bodies.into_iter().zip(1..);
-    records.map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, incident, body))).collect()
+    records
+        .map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, incident, body)))
+        .collect()
 }
 
 /// An alert about the second incident.
 pub fn alert() -> Notification {
     let title = "clients cannot reach the leader of 4 partitions: b3 does not respond";
     Notification {
-        details: vec!["Tanist does not act: Tanist is paused.".to_owned(), "Start b3 again, or replace it.".to_owned()],
+        details: vec![
+            "Tanist does not act: Tanist is paused.".to_owned(),
+            "Start b3 again, or replace it.".to_owned(),
+        ],
         incident: Some(IncidentId(10)),
         ..Notification::new("inc-10", AlertLevel::Page, title, START_MS + 1_260_000)
     }
@@ -121,9 +184,18 @@ fn finding(kind: FindingKind, broker: BrokerId) -> Finding {
         broker,
         listener: None,
         votes: BTreeMap::from([
-            (NodeId(1), vote(Ballot::Unreachable, Some(Reachability::Refused), 38)),
-            (NodeId(2), vote(Ballot::Unreachable, Some(Reachability::Refused), 31)),
-            (NodeId(3), vote(Ballot::Undecided, Some(Reachability::Late), 20)),
+            (
+                NodeId(1),
+                vote(Ballot::Unreachable, Some(Reachability::Refused), 38),
+            ),
+            (
+                NodeId(2),
+                vote(Ballot::Unreachable, Some(Reachability::Refused), 31),
+            ),
+            (
+                NodeId(3),
+                vote(Ballot::Undecided, Some(Reachability::Late), 20),
+            ),
         ]),
         catch_up: CatchUpResult {
             state: MetadataLagState::Unknown,
@@ -145,7 +217,10 @@ fn crashed() -> Finding {
         lagged_since_unreachable: true,
         caught_up_records: 0,
     };
-    Finding { catch_up, ..finding(FindingKind::BrokerCrashed, b(1)) }
+    Finding {
+        catch_up,
+        ..finding(FindingKind::BrokerCrashed, b(1))
+    }
 }
 
 fn unresponsive() -> Finding {
@@ -162,11 +237,18 @@ fn unresponsive() -> Finding {
         caught_up_records: 0,
     };
     silent.client_traffic = ClientTraffic::None;
-    Finding { unreachable_brokers: 2, ..silent }
+    Finding {
+        unreachable_brokers: 2,
+        ..silent
+    }
 }
 
 fn snapshot() -> Snapshot {
-    let topic = |name: &str| Topic { name: name.to_owned(), internal: false, min_isr: Some(2) };
+    let topic = |name: &str| Topic {
+        name: name.to_owned(),
+        internal: false,
+        min_isr: Some(2),
+    };
     let topology = Topology {
         topics: BTreeMap::from([(ORDERS, topic("orders")), (PAYMENTS, topic("payments"))]),
         ..Topology::default()
@@ -214,7 +296,10 @@ fn score(lag: u32, load: u32, position: u16) -> CandidateResult {
 }
 
 fn candidate(id: i32, verdict: CandidateResult) -> Candidate {
-    Candidate { broker: b(id), result: verdict }
+    Candidate {
+        broker: b(id),
+        result: verdict,
+    }
 }
 
 /// Returns the plan of the first incident.
@@ -227,23 +312,43 @@ pub fn plan() -> Plan {
         new_replicas: to.map(b).to_vec(),
         new_leader: b(to[0]),
     };
-    let moves = vec![one(orders([0, 1, 2]), [3, 2, 1]), one(orders([7]), [2, 3, 1])];
-    let preconditions =
-        vec![Precondition::MovesStillValid, Precondition::NotReassigning, Precondition::StillUnreachable(b(1))];
-    let action = Action::RemoveFromIsr { broker: b(1), moves };
+    let moves = vec![
+        one(orders([0, 1, 2]), [3, 2, 1]),
+        one(orders([7]), [2, 3, 1]),
+    ];
+    let preconditions = vec![
+        Precondition::MovesStillValid,
+        Precondition::NotReassigning,
+        Precondition::StillUnreachable(b(1)),
+    ];
+    let action = Action::RemoveFromIsr {
+        broker: b(1),
+        moves,
+    };
     let unfit = |id, why| candidate(id, CandidateResult::Ineligible(why));
     Plan {
         parent: None,
         also_failed: [].into(),
-        origin: Origin::Finding { kind: FindingKind::LeaderUnreachable, broker: b(1) },
+        origin: Origin::Finding {
+            kind: FindingKind::LeaderUnreachable,
+            broker: b(1),
+        },
         risk: Risk::Reversible,
-        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],
+        steps: vec![Step {
+            number: 1,
+            when: StepCondition::Immediately,
+            action,
+            preconditions,
+        }],
         undo: vec![OriginalAssignment {
             partitions: orders([0, 1, 2, 7]),
             replicas: vec![b(1), b(2), b(3)],
             leader: Some(b(1)),
         }],
-        records_at_risk: vec![RecordsAtRisk { partitions: orders([1]), records: Some(1) }],
+        records_at_risk: vec![RecordsAtRisk {
+            partitions: orders([1]),
+            records: Some(1),
+        }],
         left_in_isr: Vec::new(),
         choices: vec![
             LeaderChoice {
@@ -278,7 +383,10 @@ fn acted() -> Decision {
         plan_digest: Some(PLAN),
         ruling: Some(GuardRuling::Allowed),
         review: Some(ReviewOutcome::Proceed(ProceedReason::NoReviewer)),
-        verdict: DecidedAction::Act { valid_for: Duration::from_millis(800), cool_down_until: LogTime(427_041) },
+        verdict: DecidedAction::Act {
+            valid_for: Duration::from_millis(800),
+            cool_down_until: LogTime(427_041),
+        },
     }
 }
 
@@ -298,12 +406,19 @@ fn outcome() -> Outcome {
     let mark = |stage, after_us| TimelineEntry { stage, after_us };
     let done = |step, done, not| StepOutcome {
         step,
-        status: StepStatus::Done { applied: done, refused: not },
+        status: StepStatus::Done {
+            applied: done,
+            refused: not,
+        },
         kafka_message: None,
     };
     Outcome {
         plan: PLAN,
-        steps: vec![done(1, orders([0, 1, 7]), vec![(StepRefusal::Stale, orders([2]))])],
+        steps: vec![done(
+            1,
+            orders([0, 1, 7]),
+            vec![(StepRefusal::Stale, orders([2]))],
+        )],
         status: OutcomeStatus::Done,
         open_requests: Vec::new(),
         timeline: vec![
@@ -368,7 +483,11 @@ impl StatusView {
             plans: Vec::new(),
             changes: Vec::new(),
             alerts: Vec::new(),
-            audit: AuditHead { index: RecordIndex(0), hash: None, at: LogTime(0) },
+            audit: AuditHead {
+                index: RecordIndex(0),
+                hash: None,
+                at: LogTime(0),
+            },
             missing: BTreeSet::new(),
             unavailable_probes: BTreeSet::new(),
             problems: Vec::new(),
@@ -401,7 +520,9 @@ impl ChangeSummary {
 impl Restart {
     /// Returns a restart that has just begun, of processes such as `b1 b2 k101`.
     pub fn sample(processes: &str) -> Self {
-        let processes = processes.split(' ').filter_map(|name| Some((name.parse().ok()?, RestartPhase::Waiting)));
+        let processes = processes
+            .split(' ')
+            .filter_map(|name| Some((name.parse().ok()?, RestartPhase::Waiting)));
         Self {
             by: Person("ada".to_owned()).into(),
             call: RequestId(1),
@@ -424,15 +545,23 @@ impl Partition {
     /// Raises the leader epoch if the leader differs from the one in `before`.
     pub fn with_epoch_after(mut self, before: Option<&Self>) -> Self {
         if let Some(before) = before.filter(|before| before.leader != self.leader) {
-            self.leader_epoch = self.leader_epoch.max(LeaderEpoch(before.leader_epoch.0 + 1));
+            self.leader_epoch = self
+                .leader_epoch
+                .max(LeaderEpoch(before.leader_epoch.0 + 1));
         }
         self
     }
 }
 
 impl QuorumReading {
-    /// Creates a reading in which `brokers` gives each broker's position in the metadata log, and `end` is its end.
-    pub fn sample(controller: i32, sent_at: Timestamp, end: Offset, brokers: BTreeMap<BrokerId, Offset>) -> Self {
+    /// Creates a reading in which `brokers` gives each broker's position in the metadata log, and
+    /// `end` is its end.
+    pub fn sample(
+        controller: i32,
+        sent_at: Timestamp,
+        end: Offset,
+        brokers: BTreeMap<BrokerId, Offset>,
+    ) -> Self {
         Self {
             sent_at,
             controller: ControllerId(controller),

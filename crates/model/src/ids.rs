@@ -94,7 +94,8 @@ number_id!(
     "a term"
 );
 number_id!(
-    /// An index in the Raft log of the Tanist nodes. Not every entry is a record, so the indexes of records have gaps.
+    /// An index in the Raft log of the Tanist nodes. Not every entry is a record, so the indexes of
+    /// records have gaps.
     RaftIndex(u64),
     "",
     "an index of the log"
@@ -106,19 +107,23 @@ number_id!(
     "a record's number"
 );
 number_id!(
-    /// An incident, or a change that somebody requested. The number is the index of its first record.
+    /// An incident, or a change that somebody requested. The number is the index of its first
+    /// record.
     IncidentId(u64),
     "inc-",
     "an incident"
 );
 number_id!(
-    /// An operator's request. It is unique on the node that received it, which recognises repeated requests by it.
+    /// An operator's request. It is unique on the node that received it, which recognises repeated
+    /// requests by it.
     RequestId(u64),
     "r",
     "a request"
 );
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct ClusterId(pub String);
 
@@ -127,7 +132,8 @@ pub struct ClusterId(pub String);
 #[serde(transparent)]
 pub struct Rack(pub String);
 
-/// A broker's listener, as one node connects to it. It is an `Arc` because each observation of each broker contains it.
+/// A broker's listener, as one node connects to it. It is an `Arc` because each observation of each
+/// broker contains it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Listener(pub Arc<str>);
@@ -146,7 +152,8 @@ pub struct Person(pub String);
 
 /// Who has asked for a plan or a change. Some of Tanist's own requests need no approval.
 ///
-/// Records and the API show it as a name. No person can have Tanist's ([`crate::people::is_valid_name`]).
+/// Records and the API show it as a name. No person can have Tanist's
+/// ([`crate::people::is_valid_name`]).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Actor {
     Tanist,
@@ -215,8 +222,10 @@ impl FromStr for TopicId {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let mut bytes = [0; 16];
-        hex::decode_to_slice(text, &mut bytes)
-            .map_err(|_| IdError { text: text.to_owned(), wanted: "a topic id of 32 hex digits" })?;
+        hex::decode_to_slice(text, &mut bytes).map_err(|_| IdError {
+            text: text.to_owned(),
+            wanted: "a topic id of 32 hex digits",
+        })?;
         Ok(Self(bytes))
     }
 }
@@ -230,7 +239,13 @@ pub struct PartitionId {
 impl PartitionId {
     /// Returns the range that contains all partitions of a topic.
     pub fn all_of(topic: TopicId) -> RangeInclusive<Self> {
-        Self { topic, number: i32::MIN }..=Self { topic, number: i32::MAX }
+        Self {
+            topic,
+            number: i32::MIN,
+        }..=Self {
+            topic,
+            number: i32::MAX,
+        }
     }
 }
 
@@ -244,9 +259,15 @@ impl FromStr for PartitionId {
     type Err = IdError;
 
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let bad = || IdError { text: text.to_owned(), wanted: "a partition id such as <topic id>:7" };
+        let bad = || IdError {
+            text: text.to_owned(),
+            wanted: "a partition id such as <topic id>:7",
+        };
         let (topic, number) = text.split_once(':').ok_or_else(bad)?;
-        Ok(Self { topic: topic.parse()?, number: number.parse().map_err(|_| bad())? })
+        Ok(Self {
+            topic: topic.parse()?,
+            number: number.parse().map_err(|_| bad())?,
+        })
     }
 }
 
@@ -279,8 +300,10 @@ impl FromStr for Digest {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let mut bytes = [0; 32];
-        hex::decode_to_slice(text, &mut bytes)
-            .map_err(|_| IdError { text: text.to_owned(), wanted: "a digest of 64 hex digits" })?;
+        hex::decode_to_slice(text, &mut bytes).map_err(|_| IdError {
+            text: text.to_owned(),
+            wanted: "a digest of 64 hex digits",
+        })?;
         Ok(Self(bytes))
     }
 }
@@ -293,7 +316,10 @@ mod tests {
 
     #[test]
     fn printed_ids_can_be_parsed() {
-        let partition = PartitionId { topic: TopicId([7; 16]), number: 12 };
+        let partition = PartitionId {
+            topic: TopicId([7; 16]),
+            number: 12,
+        };
         assert_eq!(partition.to_string().parse(), Ok(partition));
         assert_eq!("inc-17".parse(), Ok(IncidentId(17)));
         assert_eq!("b3".parse(), Ok(BrokerId(3)));
@@ -304,7 +330,10 @@ mod tests {
     #[test]
     fn invalid_id_error_gives_an_example() {
         let error = "x:1".parse::<PartitionId>().expect_err("no topic id");
-        assert_eq!(error.to_string(), "\"x\" is not a topic id of 32 hex digits");
+        assert_eq!(
+            error.to_string(),
+            "\"x\" is not a topic id of 32 hex digits"
+        );
         let error = "broker".parse::<BrokerId>().expect_err("no number");
         assert_eq!(error.to_string(), "\"broker\" is not a broker such as b1");
     }

@@ -1,6 +1,7 @@
 //! Helpers for types whose JSON form or schema cannot be derived.
 
-/// Gives types the schema of another one, in which they are written: `schema_as!(String: TopicId, Digest)`.
+/// Gives types the schema of another one, in which they are written:
+/// `schema_as!(String: TopicId, Digest)`.
 macro_rules! schema_as {
     ($other:ty: $($name:ty),+) => { $(
         impl ::schemars::JsonSchema for $name {

@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Kafka's names of the SASL mechanisms that Tanist supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub enum SaslMechanism {
     #[serde(rename = "PLAIN")]
     Plain,
@@ -29,8 +31,11 @@ impl SaslMechanism {
     }
 }
 
-/// Why a node could not log in to a broker or controller. None of these reasons means that the broker has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+/// Why a node could not log in to a broker or controller. None of these reasons means that the
+/// broker has failed.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum LoginFailure {
     /// A file with a certificate, a key or a password cannot be used.
@@ -99,7 +104,8 @@ pub struct CertificateExpiry {
     pub lifetime: Duration,
 }
 
-/// Why a node cannot log in to Kafka or change it, or will soon be unable to. Each text also says what to do.
+/// Why a node cannot log in to Kafka or change it, or will soon be unable to. Each text also says
+/// what to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LoginProblems {
     pub failures: Vec<String>,

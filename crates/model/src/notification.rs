@@ -7,7 +7,19 @@ use super::action::PlacedAction;
 use super::ids::IncidentId;
 
 /// How urgent an alert is. Each level includes the ones before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    clap::ValueEnum,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertLevel {
     /// No action is needed.
@@ -21,7 +33,8 @@ pub enum AlertLevel {
 /// The current state of one alert. It replaces all earlier notifications with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Notification {
-    /// Identifies the alert at every receiver: an incident such as `inc-17`, or a condition such as `no-majority`.
+    /// Identifies the alert at every receiver: an incident such as `inc-17`, or a condition such as
+    /// `no-majority`.
     pub key: String,
     pub level: AlertLevel,
     /// One sentence: what happened, and to which broker or partitions.

@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::fast_failover::{KafkaRelease, OpenRequest};
 use super::finding::GrayFailure;
-use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
+use super::ids::{
+    BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId,
+};
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
 use super::topology::{OngoingReassignment, Topology};
@@ -34,7 +36,8 @@ pub enum Fact {
     Ping {
         broker: BrokerId,
         listener: Listener,
-        /// Only the answer to a request that was sent after a failure shows that the broker works again.
+        /// Only the answer to a request that was sent after a failure shows that the broker works
+        /// again.
         sent_at: Timestamp,
         outcome: PingOutcome,
     },
@@ -44,7 +47,8 @@ pub enum Fact {
         listener: Listener,
         event: ConnectionEvent,
     },
-    /// Whether the broker accepts another connection while the ones that are open work. With the reason if it does not.
+    /// Whether the broker accepts another connection while the ones that are open work. With the
+    /// reason if it does not.
     NewConnection {
         broker: BrokerId,
         error: Option<ProbeError>,
@@ -99,9 +103,9 @@ impl Fact {
     /// Returns the broker whose connection the observation is about, if any.
     pub fn broker(&self) -> Option<BrokerId> {
         match self {
-            Self::Ping { broker, .. } | Self::Connection { broker, .. } | Self::NewConnection { broker, .. } => {
-                Some(*broker)
-            }
+            Self::Ping { broker, .. }
+            | Self::Connection { broker, .. }
+            | Self::NewConnection { broker, .. } => Some(*broker),
             Self::Unavailable { broker, .. } => *broker,
             Self::Topology(_)
             | Self::Quorum(_)
@@ -119,7 +123,9 @@ impl Fact {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeKind {
     Connection,
@@ -144,7 +150,8 @@ pub enum ProbeRequest {
     Quorum {
         excluded: BTreeSet<BrokerId>,
     },
-    /// The topology and the reassignments in progress, requested from brokers that are not excluded.
+    /// The topology and the reassignments in progress, requested from brokers that are not
+    /// excluded.
     Topology {
         excluded: BTreeSet<BrokerId>,
         /// How many such requests have gone unanswered. Each attempt goes to other brokers.
@@ -162,7 +169,8 @@ pub enum ProbeRequest {
         /// Empty means all partitions.
         partitions: BTreeSet<PartitionId>,
     },
-    /// The log ends of a few partitions on each of these brokers, with the high watermarks of those that it leads.
+    /// The log ends of a few partitions on each of these brokers, with the high watermarks of those
+    /// that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
     /// Whether this broker reaches the active controller. If it does not, there is no observation.
     Forwarding(BrokerId),
@@ -170,7 +178,9 @@ pub enum ProbeRequest {
 }
 
 /// Why a probe has no result. None of these reasons means that the broker has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeError {
     NotTried,
@@ -179,7 +189,8 @@ pub enum ProbeError {
     /// This node could not log in. The broker itself may work.
     LoginFailed(LoginFailure),
     Throttled,
-    /// The broker accepted the connection and closed it before the first answer: it probably has too many connections.
+    /// The broker accepted the connection and closed it before the first answer: it probably has
+    /// too many connections.
     ConnectionLimit,
     /// This node has no address for the listener, or no network route to it.
     NoRoute,
@@ -195,7 +206,8 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
-    /// Returns whether the broker has answered, and would answer the same if it were asked again at once.
+    /// Returns whether the broker has answered, and would answer the same if it were asked again at
+    /// once.
     pub fn is_refusal(self) -> bool {
         matches!(self, Self::Denied | Self::Throttled | Self::Unsupported)
     }
@@ -235,14 +247,15 @@ pub struct TopologyReading {
 pub struct QuorumReading {
     pub sent_at: Timestamp,
     pub controller: ControllerId,
-    /// After a change of the epoch, the metadata lag is unknown until two more records have been written.
+    /// After a change of the epoch, the metadata lag is unknown until two more records have been
+    /// written.
     pub controller_epoch: ControllerEpoch,
     pub high_watermark: Offset,
     pub controller_log_end: Offset,
     /// Each broker's position in the metadata log. A broker that is missing here lags.
     pub log_ends: BTreeMap<BrokerId, Offset>,
-    /// All controllers that vote, and how long ago each of them last fetched from the active one. `None` if it has not
-    /// fetched since the last election.
+    /// All controllers that vote, and how long ago each of them last fetched from the active one.
+    /// `None` if it has not fetched since the last election.
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
 }
 
@@ -252,15 +265,16 @@ pub struct OffsetsReading {
     pub broker: BrokerId,
     pub sent_at: Timestamp,
     pub log_ends: BTreeMap<PartitionId, LogEnd>,
-    /// Of partitions that the broker leads. All in-sync replicas have the records before this offset. Empty if only log
-    /// ends were read.
+    /// Of partitions that the broker leads. All in-sync replicas have the records before this
+    /// offset. Empty if only log ends were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct LogEnd {
     pub offset: Offset,
-    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal and current.
+    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal
+    /// and current.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -279,7 +293,8 @@ pub struct LogDirsReading {
     pub sent_at: Timestamp,
     pub dirs: Vec<LogDirState>,
     pub replica_bytes: BTreeMap<PartitionId, u64>,
-    /// The position in `dirs` of the directory with each replica. Empty if the broker has only one directory.
+    /// The position in `dirs` of the directory with each replica. Empty if the broker has only one
+    /// directory.
     pub replica_dirs: BTreeMap<PartitionId, usize>,
 }
 
@@ -316,11 +331,12 @@ pub struct LocalHealthSample {
     pub slowest_fsync: Duration,
 }
 
-/// One node's report on all brokers. It contains ages instead of timestamps, because the nodes' clocks differ.
+/// One node's report on all brokers. It contains ages instead of timestamps, because the nodes'
+/// clocks differ.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
-    /// The node's health score about itself, from 0 (good) to 8. From `detect.abstain_at_health_score` on it does not
-    /// vote.
+    /// The node's health score about itself, from 0 (good) to 8. From
+    /// `detect.abstain_at_health_score` on it does not vote.
     pub local_health: u8,
     /// Whether this node's requests reach the active controller.
     pub reaches_controller: bool,
@@ -343,8 +359,8 @@ pub struct BrokerObservation {
     /// Time since the last answer arrived.
     #[serde(with = "OptionalMillis", rename = "silent_for_ms")]
     pub silent_for: Option<Duration>,
-    /// Silence after which this node reports the broker as unreachable, before it is adjusted for the node's local
-    /// health.
+    /// Silence after which this node reports the broker as unreachable, before it is adjusted for
+    /// the node's local health.
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
     pub metadata_lag: MetadataLag,
@@ -356,22 +372,36 @@ pub struct BrokerObservation {
     #[serde(default, skip_serializing_if = "is_default")]
     pub long_pauses: u32,
     /// How long answers usually take at the moment, if clients notice it.
-    #[serde(with = "OptionalMillis", rename = "slow_answers_ms", default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        with = "OptionalMillis",
+        rename = "slow_answers_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
     pub slow_answers: Option<Duration>,
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
-    /// Whether the broker has closed or refused a connection since its last answer. A process that hangs does neither.
+    /// Whether the broker has closed or refused a connection since its last answer. A process that
+    /// hangs does neither.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_closed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
-    /// For how long the broker has answered without a failure or a long pause. `None` if it does not now.
-    #[serde(with = "OptionalMillis", rename = "healthy_for_ms", default, skip_serializing_if = "Option::is_none")]
+    /// For how long the broker has answered without a failure or a long pause. `None` if it does
+    /// not now.
+    #[serde(
+        with = "OptionalMillis",
+        rename = "healthy_for_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
     pub healthy_for: Option<Duration>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Reachability {
     Reachable,
@@ -396,20 +426,27 @@ impl Reachability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MetadataLag {
     pub state: MetadataLagState,
-    /// Metadata records since the broker became unreachable, or all records while it is reachable. 0 means that no
-    /// record has been written yet.
+    /// Metadata records since the broker became unreachable, or all records while it is reachable.
+    /// 0 means that no record has been written yet.
     pub records_since_unreachable: u32,
     /// Whether the broker lagged behind any of these records.
     pub lagged_since_unreachable: bool,
     /// Consecutive metadata records that the broker has fetched in time.
     pub caught_up_records: u32,
-    /// For how long the broker has lagged without a sign of life: it has fetched no metadata record, and has joined no ISR.
-    /// Zero if it does not lag, or if that is not known.
-    #[serde(with = "Millis", rename = "stalled_for_ms", default, skip_serializing_if = "is_default")]
+    /// For how long the broker has lagged without a sign of life: it has fetched no metadata
+    /// record, and has joined no ISR. Zero if it does not lag, or if that is not known.
+    #[serde(
+        with = "Millis",
+        rename = "stalled_for_ms",
+        default,
+        skip_serializing_if = "is_default"
+    )]
     pub stalled_for: Duration,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum MetadataLagState {
     /// There is no result yet, or the active controller has changed less than two records ago.
@@ -429,7 +466,9 @@ impl MetadataLagState {
 }
 
 /// Whether clients can write to the broker's partitions. Its followers' log ends show it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientTraffic {
     /// There are fewer than two readings since the broker became unreachable.

@@ -1,4 +1,5 @@
-//! Requests from operators and their responses. The controller, the servers and the command line share these types.
+//! Requests from operators and their responses. The controller, the servers and the command line
+//! share these types.
 //!
 //! All input from people is validated while it is parsed, so the controller gets only valid values.
 
@@ -28,7 +29,9 @@ use serde::{Deserialize, Serialize};
 
 use super::action::PlacedAction;
 use super::change::advice::AdviceView;
-use super::change::{ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView};
+use super::change::{
+    ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView,
+};
 use super::checkup::CheckupView;
 use super::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RecordIndex, RequestId, Term};
 use super::maintenance::Maintenances;
@@ -61,7 +64,8 @@ pub const OPERATOR_VERSION: u32 = 1;
 pub struct OperatorRequest {
     /// Repeated requests have the same ID.
     pub id: RequestId,
-    /// The operator's name from the socket or the client certificate. The request itself cannot set it.
+    /// The operator's name from the socket or the client certificate. The request itself cannot set
+    /// it.
     pub by: Person,
     pub body: RequestBody,
 }
@@ -122,7 +126,8 @@ pub enum RequestBody {
     Risks,
     /// Tries a failure on the cluster as it is now. This changes nothing.
     WhatIf(WhatIf),
-    /// Returns the cluster as Tanist sees it, as the content of a file for `tanist whatif --snapshot`.
+    /// Returns the cluster as Tanist sees it, as the content of a file for
+    /// `tanist whatif --snapshot`.
     Snapshot {
         /// Whether to replace the names of topics, racks, listeners and the cluster.
         #[serde(default)]
@@ -148,8 +153,8 @@ pub enum RequestBody {
         reason: Reason,
     },
     Resume,
-    /// Demotes brokers and ignores them while somebody works on them. If one is in maintenance already, this replaces the
-    /// end.
+    /// Demotes brokers and ignores them while somebody works on them. If one is in maintenance
+    /// already, this replaces the end.
     BeginMaintenance {
         brokers: BTreeSet<BrokerId>,
         #[serde(with = "Millis", rename = "lasts_ms")]
@@ -174,8 +179,9 @@ pub enum RequestBody {
         /// What the previous sentence was about.
         focus: Focus,
     },
-    /// Asks the language model for the next message of a conversation. The sender carries out its tool calls. While the
-    /// model is writing, the answer is the text so far, and the sender repeats the request.
+    /// Asks the language model for the next message of a conversation. The sender carries out its
+    /// tool calls. While the model is writing, the answer is the text so far, and the sender
+    /// repeats the request.
     Converse {
         messages: Vec<ChatMessage>,
     },
@@ -207,7 +213,8 @@ pub enum UserRole {
     Excluded,
     /// May read everything. Every operator who can connect has this role.
     Reader,
-    /// May also suggest changes, which wait until a person approves them. This is for programs with a language model.
+    /// May also suggest changes, which wait until a person approves them. This is for programs with
+    /// a language model.
     Assistant,
     /// May also pause, resume and undo.
     Operator,
@@ -310,9 +317,14 @@ pub enum OperatorResponse {
 }
 
 impl OperatorResponse {
-    /// Returns what to tell somebody whose request got no answer in time. A question cannot have taken effect.
+    /// Returns what to tell somebody whose request got no answer in time. A question cannot have
+    /// taken effect.
     pub fn unanswered(request: &RequestBody) -> Self {
-        if request.only_reads() { Self::Refused(RequestRefusal::Unanswered) } else { Self::OutcomeUnknown }
+        if request.only_reads() {
+            Self::Refused(RequestRefusal::Unanswered)
+        } else {
+            Self::OutcomeUnknown
+        }
     }
 }
 
@@ -324,7 +336,8 @@ pub struct AuditEntry {
     pub record: Record,
 }
 
-/// The answer to a `why` question. It comes from records, and from the changes of the cluster that the node has seen.
+/// The answer to a `why` question. It comes from records, and from the changes of the cluster that
+/// the node has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
     /// How the question was understood.
@@ -340,7 +353,9 @@ pub struct Explanation {
     pub has_details: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerFound {
     Yes,
@@ -481,8 +496,8 @@ pub struct RequestRule {
     pub answered_by: AnsweredBy,
     /// The lowest role that may send it.
     pub role: UserRole,
-    /// How long a node waits for the answer of the trio. Servers and clients wait a little longer, so that its answer
-    /// arrives first.
+    /// How long a node waits for the answer of the trio. Servers and clients wait a little longer,
+    /// so that its answer arrives first.
     pub within: Duration,
 }
 
@@ -512,9 +527,14 @@ impl RequestBody {
         }
     }
 
-    /// Returns the request that only shows the plan of this one. `None` if this one requests no change.
+    /// Returns the request that only shows the plan of this one. `None` if this one requests no
+    /// change.
     pub fn to_preview(&self) -> Option<Self> {
-        if let Self::Change(command) = self { command.to_preview().map(Self::Change) } else { None }
+        if let Self::Change(command) = self {
+            command.to_preview().map(Self::Change)
+        } else {
+            None
+        }
     }
 
     /// Adds why the person wants a change. Other requests stay as they are.
@@ -525,8 +545,8 @@ impl RequestBody {
         self
     }
 
-    /// Returns who answers this request, who may send it and how long the answer may take. This is the only list of all
-    /// requests.
+    /// Returns who answers this request, who may send it and how long the answer may take. This is
+    /// the only list of all requests.
     pub fn rule(&self) -> RequestRule {
         let (answered_by, role) = match self {
             Self::Status
@@ -554,7 +574,9 @@ impl RequestBody {
             | Self::ConsumerGroups { .. }
             | Self::Replay(_)
             | Self::Why { .. } => (AnsweredBy::AuditLog, UserRole::Reader),
-            Self::Events(_) | Self::PastPartition(_) => (AnsweredBy::RecordedEvents, UserRole::Reader),
+            Self::Events(_) | Self::PastPartition(_) => {
+                (AnsweredBy::RecordedEvents, UserRole::Reader)
+            }
             Self::Interpret { .. } | Self::Converse { .. } => (AnsweredBy::Chat, UserRole::Reader),
             Self::TestAlerts { .. } => (AnsweredBy::AnyController, UserRole::Operator),
             Self::Undo { .. }
@@ -564,20 +586,28 @@ impl RequestBody {
             | Self::Restart(_)
             | Self::BeginMaintenance { .. }
             | Self::EndMaintenance { .. } => (AnsweredBy::LeadersController, UserRole::Operator),
-            Self::Approve { .. } | Self::Reject { .. } => (AnsweredBy::LeadersController, UserRole::Approver),
+            Self::Approve { .. } | Self::Reject { .. } => {
+                (AnsweredBy::LeadersController, UserRole::Approver)
+            }
             Self::Change(command) => match command {
                 ChangeCommand::Advise
                 | ChangeCommand::List
                 | ChangeCommand::Show { .. }
                 | ChangeCommand::Preview { .. } => (AnsweredBy::AnyController, UserRole::Reader),
-                ChangeCommand::Propose { request: ChangeRequest::TanistSetting { .. }, .. }
-                | ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { .. }, .. } => {
-                    (AnsweredBy::LeadersController, UserRole::Admin)
+                ChangeCommand::Propose {
+                    request: ChangeRequest::TanistSetting { .. },
+                    ..
                 }
+                | ChangeCommand::Suggest {
+                    request: ChangeRequest::TanistSetting { .. },
+                    ..
+                } => (AnsweredBy::LeadersController, UserRole::Admin),
                 ChangeCommand::Suggest { .. } | ChangeCommand::Withdraw { .. } => {
                     (AnsweredBy::LeadersController, UserRole::Assistant)
                 }
-                ChangeCommand::Propose { .. } | ChangeCommand::Pause { .. } | ChangeCommand::Resume { .. } => {
+                ChangeCommand::Propose { .. }
+                | ChangeCommand::Pause { .. }
+                | ChangeCommand::Resume { .. } => {
                     (AnsweredBy::LeadersController, UserRole::Operator)
                 }
                 ChangeCommand::Approve { .. } | ChangeCommand::Reject { .. } => {
@@ -585,7 +615,15 @@ impl RequestBody {
                 }
             },
         };
-        let within = if self.needs_plan() { PLANNING_TIMEOUT } else { ANSWER_TIMEOUT };
-        RequestRule { answered_by, role, within }
+        let within = if self.needs_plan() {
+            PLANNING_TIMEOUT
+        } else {
+            ANSWER_TIMEOUT
+        };
+        RequestRule {
+            answered_by,
+            role,
+            within,
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! The people and programs that use Tanist: what they may do, and how they prove who they are. Admins change this while
-//! Tanist runs, as settings with the names in [`PersonSetting`].
+//! The people and programs that use Tanist: what they may do, and how they prove who they are.
+//! Admins change this while Tanist runs, as settings with the names in [`PersonSetting`].
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 /// The longest name of a person.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// Returns whether a person can have this name. Tanist's own name is taken, because records show both as names.
+/// Returns whether a person can have this name. Tanist's own name is taken, because records show
+/// both as names.
 pub fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARS_MAX).contains(&name.chars().count())
         && !name.chars().any(char::is_control)
@@ -53,7 +54,10 @@ impl PersonSetting {
         let is_valid = match self {
             Self::Role(_) => value.parse::<UserRole>().is_ok(),
             Self::Token(_) => value.strip_prefix(DIGEST_PREFIX).is_some_and(|digest| {
-                digest.len() == 64 && digest.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+                digest.len() == 64
+                    && digest
+                        .bytes()
+                        .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
             }),
         };
         is_valid.then_some(()).ok_or(match self {
@@ -98,9 +102,16 @@ mod tests {
         let digest = format!("{DIGEST_PREFIX}{}", "0a".repeat(32));
         for (setting, valid, invalid) in [
             (PersonSetting::Role(person.clone()), "operator", "owner"),
-            (PersonSetting::Token(person), digest.as_str(), "tanist_secret"),
+            (
+                PersonSetting::Token(person),
+                digest.as_str(),
+                "tanist_secret",
+            ),
         ] {
-            assert_eq!(PersonSetting::from_name(&setting.name()), Some(setting.clone()));
+            assert_eq!(
+                PersonSetting::from_name(&setting.name()),
+                Some(setting.clone())
+            );
             assert_eq!(setting.check(valid), Ok(()));
             assert!(setting.check(invalid).is_err());
         }

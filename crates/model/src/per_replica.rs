@@ -1,6 +1,7 @@
 //! One value per replica, as the brokers reported it.
 //!
-//! Each broker has one sorted list behind an `Arc`, so that a snapshot of 200,000 partitions does not copy it.
+//! Each broker has one sorted list behind an `Arc`, so that a snapshot of 200,000 partitions does
+//! not copy it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,9 @@ use super::per_partition::PerPartition;
 pub type BrokerValues<T> = Arc<PerPartition<T>>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PerReplica<T>(#[schemars(with = "serde_json::Value")] BTreeMap<BrokerId, BrokerValues<T>>);
+pub struct PerReplica<T>(
+    #[schemars(with = "serde_json::Value")] BTreeMap<BrokerId, BrokerValues<T>>,
+);
 
 impl<T> Default for PerReplica<T> {
     fn default() -> Self {
@@ -42,8 +45,13 @@ impl<T: Copy> PerReplica<T> {
     }
 
     /// Returns the values of all replicas of a partition, in the order of broker IDs.
-    pub fn replica_values(&self, partition: PartitionId) -> impl Iterator<Item = (BrokerId, T)> + '_ {
-        self.0.iter().filter_map(move |(broker, own)| Some((*broker, find(own, &partition)?)))
+    pub fn replica_values(
+        &self,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = (BrokerId, T)> + '_ {
+        self.0
+            .iter()
+            .filter_map(move |(broker, own)| Some((*broker, find(own, &partition)?)))
     }
 
     /// Returns the brokers that have values.
@@ -56,7 +64,9 @@ impl<T: Copy> PerReplica<T> {
         for (broker, own) in &self.0 {
             // Both lists are sorted, so one pass over each is enough.
             let mut rest: &[(PartitionId, T)] = own;
-            let these = partitions.iter().filter_map(|id| Some((*id, skip_to(&mut rest, id)?)));
+            let these = partitions
+                .iter()
+                .filter_map(|id| Some((*id, skip_to(&mut rest, id)?)));
             kept.set_broker(*broker, Arc::new(these.collect()));
         }
         kept
@@ -64,7 +74,12 @@ impl<T: Copy> PerReplica<T> {
 
     /// Returns a faster lookup for callers that go through the partitions in ascending order.
     pub fn sorted_lookup(&self) -> SortedLookup<'_, T> {
-        SortedLookup(self.0.iter().map(|(broker, own)| (*broker, &***own)).collect())
+        SortedLookup(
+            self.0
+                .iter()
+                .map(|(broker, own)| (*broker, &***own))
+                .collect(),
+        )
     }
 }
 
@@ -86,7 +101,8 @@ impl<T: Copy> SortedLookup<'_, T> {
 
 /// Drops all partitions before `partition` and returns its value.
 fn skip_to<T: Copy>(rest: &mut &[(PartitionId, T)], partition: &PartitionId) -> Option<T> {
-    // Double the search range until it contains the partition: this is fast for near and for distant partitions.
+    // Double the search range until it contains the partition: this is fast for near and for
+    // distant partitions.
     let mut range_len = 1;
     while rest.get(range_len).is_some_and(|(id, _)| id <= partition) {
         range_len *= 2;
@@ -94,7 +110,9 @@ fn skip_to<T: Copy>(rest: &mut &[(PartitionId, T)], partition: &PartitionId) -> 
     let range = rest.get(..range_len).unwrap_or(rest);
     let skipped = range.partition_point(|(id, _)| id < partition);
     *rest = rest.get(skipped..).unwrap_or_default();
-    rest.first().filter(|(id, _)| id == partition).map(|(_, value)| *value)
+    rest.first()
+        .filter(|(id, _)| id == partition)
+        .map(|(_, value)| *value)
 }
 
 impl<T: Copy> Extend<(PartitionId, BrokerId, T)> for PerReplica<T> {
@@ -102,10 +120,23 @@ impl<T: Copy> Extend<(PartitionId, BrokerId, T)> for PerReplica<T> {
     fn extend<I: IntoIterator<Item = (PartitionId, BrokerId, T)>>(&mut self, values: I) {
         let mut changed: BTreeMap<BrokerId, BTreeMap<PartitionId, T>> = BTreeMap::new();
         for (partition, broker, value) in values {
-            let present = || self.0.get(&broker).iter().flat_map(|own| own.iter().copied()).collect();
-            changed.entry(broker).or_insert_with(present).insert(partition, value);
+            let present = || {
+                self.0
+                    .get(&broker)
+                    .iter()
+                    .flat_map(|own| own.iter().copied())
+                    .collect()
+            };
+            changed
+                .entry(broker)
+                .or_insert_with(present)
+                .insert(partition, value);
         }
-        self.0.extend(changed.into_iter().map(|(broker, own)| (broker, Arc::new(own.into_iter().collect()))));
+        self.0.extend(
+            changed
+                .into_iter()
+                .map(|(broker, own)| (broker, Arc::new(own.into_iter().collect()))),
+        );
     }
 }
 
@@ -125,26 +156,53 @@ mod tests {
     use crate::ids::TopicId;
 
     fn id(number: i32) -> PartitionId {
-        PartitionId { topic: TopicId([1; 16]), number }
+        PartitionId {
+            topic: TopicId([1; 16]),
+            number,
+        }
     }
 
     #[test]
     fn json_has_one_object_per_broker() {
-        let values: PerReplica<u64> =
-            [(id(1), BrokerId(2), 20), (id(0), BrokerId(3), 7), (id(0), BrokerId(2), 5)].into_iter().collect();
+        let values: PerReplica<u64> = [
+            (id(1), BrokerId(2), 20),
+            (id(0), BrokerId(3), 7),
+            (id(0), BrokerId(2), 5),
+        ]
+        .into_iter()
+        .collect();
         let topic = TopicId([1; 16]);
-        let text = format!("{{\"2\":{{\"{topic}\":[[0,[5,20]]]}},\"3\":{{\"{topic}\":[[0,[7]]]}}}}");
+        let text =
+            format!("{{\"2\":{{\"{topic}\":[[0,[5,20]]]}},\"3\":{{\"{topic}\":[[0,[7]]]}}}}");
         assert_eq!(serde_json::to_string(&values).unwrap(), text);
-        assert_eq!(serde_json::from_str::<PerReplica<u64>>(&text).unwrap(), values);
-        assert_eq!(values.replica_values(id(0)).collect::<Vec<_>>(), [(BrokerId(2), 5), (BrokerId(3), 7)]);
-        assert_eq!((values.get(&id(1), BrokerId(2)), values.get(&id(1), BrokerId(3))), (Some(20), None));
+        assert_eq!(
+            serde_json::from_str::<PerReplica<u64>>(&text).unwrap(),
+            values
+        );
+        assert_eq!(
+            values.replica_values(id(0)).collect::<Vec<_>>(),
+            [(BrokerId(2), 5), (BrokerId(3), 7)]
+        );
+        assert_eq!(
+            (
+                values.get(&id(1), BrokerId(2)),
+                values.get(&id(1), BrokerId(3))
+            ),
+            (Some(20), None)
+        );
     }
 
     #[test]
     fn broker_without_values_is_removed() {
         let mut values: PerReplica<u64> = std::iter::once((id(0), BrokerId(2), 5)).collect();
-        assert_eq!(values.for_partitions(&BTreeSet::from([id(1)])), PerReplica::default());
-        assert_eq!(values.for_partitions(&BTreeSet::from([id(-1), id(0), id(1)])), values);
+        assert_eq!(
+            values.for_partitions(&BTreeSet::from([id(1)])),
+            PerReplica::default()
+        );
+        assert_eq!(
+            values.for_partitions(&BTreeSet::from([id(-1), id(0), id(1)])),
+            values
+        );
         values.set_broker(BrokerId(2), Arc::default());
         assert_eq!(values.brokers().count(), 0);
     }

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 /// The open connections of each machine, the oldest first.
 ///
-/// If no place is free, the machine with the most connections loses its oldest one. So a machine cannot keep others out by
-/// opening many connections.
+/// If no place is free, the machine with the most connections loses its oldest one. So a machine
+/// cannot keep others out by opening many connections.
 #[derive(Debug)]
 pub struct Places<C> {
     all_max: usize,
@@ -19,7 +19,12 @@ pub struct Places<C> {
 
 impl<C> Places<C> {
     pub fn new(all_max: usize, per_machine_max: usize) -> Self {
-        Self { all_max, per_machine_max, machines: BTreeMap::new(), next_number: 0 }
+        Self {
+            all_max,
+            per_machine_max,
+            machines: BTreeMap::new(),
+            next_number: 0,
+        }
     }
 
     /// Forgets the connections that have ended.
@@ -42,9 +47,16 @@ impl<C> Places<C> {
             return None;
         }
         let size_and_age = |connections: &&mut VecDeque<(u64, C)>| {
-            (connections.len(), Reverse(connections.front().map(|(number, _)| *number)))
+            (
+                connections.len(),
+                Reverse(connections.front().map(|(number, _)| *number)),
+            )
         };
-        self.machines.values_mut().max_by_key(size_and_age)?.pop_front().map(|(_, closed)| closed)
+        self.machines
+            .values_mut()
+            .max_by_key(size_and_age)?
+            .pop_front()
+            .map(|(_, closed)| closed)
     }
 }
 
@@ -64,9 +76,19 @@ mod tests {
     fn machine_with_the_most_connections_makes_room_for_others() {
         let mut places = Places::new(4, 3);
         let mut add = |address: &str, connection| places.add(address.parse().unwrap(), connection);
-        assert_eq!([add("10.0.0.1", 1), add("10.0.0.1", 2), add("10.0.0.1", 3)], [None; 3]);
-        assert_eq!(add("::ffff:10.0.0.1", 4), Some(1), "it has three places at most");
-        assert_eq!((add("2001:db8::1", 5), add("2001:db8::2", 6)), (None, Some(2)));
+        assert_eq!(
+            [add("10.0.0.1", 1), add("10.0.0.1", 2), add("10.0.0.1", 3)],
+            [None; 3]
+        );
+        assert_eq!(
+            add("::ffff:10.0.0.1", 4),
+            Some(1),
+            "it has three places at most"
+        );
+        assert_eq!(
+            (add("2001:db8::1", 5), add("2001:db8::2", 6)),
+            (None, Some(2))
+        );
         assert_eq!((add("10.0.0.2", 7), add("10.0.0.3", 8)), (Some(3), Some(5)));
         places.retain(|connection| *connection != 4);
         assert_eq!(places.add("10.0.0.4".parse().unwrap(), 9), None);

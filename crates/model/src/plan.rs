@@ -15,14 +15,17 @@ use super::fast_failover::LeftInIsr;
 use super::finding::FindingKind;
 use super::ids::{Actor, BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
 use super::topology::{Partition, PartitionSet};
-pub use choice::{Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score};
+pub use choice::{
+    Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Plan {
     /// The plan that this plan replaces or follows, if any.
     pub parent: Option<Digest>,
     pub origin: Origin,
-    /// The other brokers that a failover replaces, because they have failed together with the one in `origin`.
+    /// The other brokers that a failover replaces, because they have failed together with the one
+    /// in `origin`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub also_failed: BTreeMap<BrokerId, FindingKind>,
     pub risk: Risk,
@@ -34,15 +37,24 @@ pub struct Plan {
     /// The partitions that get no fast failover, by reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_in_isr: Vec<LeftInIsr>,
-    /// All candidates for each partition, with their scores or the reason why they are not eligible.
+    /// All candidates for each partition, with their scores or the reason why they are not
+    /// eligible.
     pub choices: Vec<LeaderChoice>,
 }
 
 impl Plan {
     /// Returns the brokers whose findings the plan answers.
     pub fn failed_brokers(&self) -> impl Iterator<Item = (BrokerId, FindingKind)> {
-        let first = if let Origin::Finding { broker, kind } = self.origin { Some((broker, kind)) } else { None };
-        first.into_iter().chain(self.also_failed.iter().map(|(broker, kind)| (*broker, *kind)))
+        let first = if let Origin::Finding { broker, kind } = self.origin {
+            Some((broker, kind))
+        } else {
+            None
+        };
+        first.into_iter().chain(
+            self.also_failed
+                .iter()
+                .map(|(broker, kind)| (*broker, *kind)),
+        )
     }
 
     /// Returns the broker that the plan isolates. Such a plan has no other step.
@@ -55,7 +67,9 @@ impl Plan {
 
     /// Returns the partitions whose original replica order the plan records.
     pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
-        self.undo.iter().flat_map(|original| original.partitions.iter())
+        self.undo
+            .iter()
+            .flat_map(|original| original.partitions.iter())
     }
 }
 
@@ -97,7 +111,19 @@ pub enum Origin {
     },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum Risk {
@@ -119,7 +145,9 @@ pub struct Step {
     pub preconditions: Vec<Precondition>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum StepCondition {
     /// As soon as the intent is committed.
@@ -130,26 +158,29 @@ pub enum StepCondition {
     AfterHeadStart,
 }
 
-/// How long the busiest partitions of a large failover are ahead of the others. Brokers apply a whole batch of changes before
-/// its first partition works, and need about half of this time for a hundred partitions.
+/// How long the busiest partitions of a large failover are ahead of the others. Brokers apply a
+/// whole batch of changes before its first partition works, and need about half of this time for a
+/// hundred partitions.
 pub const HEAD_START: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Removes a failed broker from the ISR of these partitions, elects their new leaders and reorders their replicas,
-    /// all with one `AlterPartitionReassignments` request. The broker stays a replica and rejoins the ISR when it
-    /// returns.
+    /// Removes a failed broker from the ISR of these partitions, elects their new leaders and
+    /// reorders their replicas, all with one `AlterPartitionReassignments` request. The broker
+    /// stays a replica and rejoins the ISR when it returns.
     RemoveFromIsr { broker: BrokerId, moves: Vec<Move> },
-    /// Changes the order of the replicas (`AlterPartitionReassignments`), then elects the preferred leaders
-    /// (`ElectLeaders`).
+    /// Changes the order of the replicas (`AlterPartitionReassignments`), then elects the preferred
+    /// leaders (`ElectLeaders`).
     ReorderAndElect { moves: Vec<Move> },
     /// Elects the preferred leaders (`ElectLeaders`). The order is already right.
     ElectPreferred { moves: Vec<Move> },
-    /// Unregisters the broker (`UnregisterBroker`). If it is alive, it becomes `UnregisteredButRunning`.
+    /// Unregisters the broker (`UnregisterBroker`). If it is alive, it becomes
+    /// `UnregisteredButRunning`.
     Unregister { broker: BrokerId },
-    /// Runs `isolate.command`, the operator's program that resets the broker's connections or ends its process. This frees the
-    /// clients that wait for the broker. It is the only step that is no request to Kafka, and it cannot be undone.
+    /// Runs `isolate.command`, the operator's program that resets the broker's connections or ends
+    /// its process. This frees the clients that wait for the broker. It is the only step that is no
+    /// request to Kafka, and it cannot be undone.
     Isolate { broker: BrokerId },
     /// Carries out a step of a requested change. It is never part of a failover.
     Change(ChangeStep),
@@ -172,19 +203,23 @@ pub struct Move {
 impl Move {
     /// Returns `true` unless `current` is older than the plan.
     ///
-    /// A broker that was stopped or cut off from the controllers can return old metadata for minutes. During a
-    /// failback, the old leader is the wanted one, so old metadata would look like success.
+    /// A broker that was stopped or cut off from the controllers can return old metadata for
+    /// minutes. During a failback, the old leader is the wanted one, so old metadata would look
+    /// like success.
     pub fn is_not_newer_than(&self, current: &Partition) -> bool {
         self.leader_epoch <= current.leader_epoch
     }
 
     /// Returns `true` if no replica keeps its place in the list.
     pub fn changes_every_place(&self) -> bool {
-        self.old_replicas.iter().zip(&self.new_replicas).all(|(old, new)| old != new)
+        self.old_replicas
+            .iter()
+            .zip(&self.new_replicas)
+            .all(|(old, new)| old != new)
     }
 
-    /// Returns `true` if `current` shows the new leader. If the leader had to change, its epoch must be higher than in
-    /// the plan.
+    /// Returns `true` if `current` shows the new leader. If the leader had to change, its epoch
+    /// must be higher than in the plan.
     pub fn is_elected_in(&self, current: &Partition) -> bool {
         let is_recent = if self.leader == Some(self.new_leader) {
             self.is_not_newer_than(current)
@@ -198,10 +233,11 @@ impl Move {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Precondition {
-    /// The partitions still have the same replicas, and the new leader is in the ISR (or in the ELR, if the ISR is
-    /// empty).
+    /// The partitions still have the same replicas, and the new leader is in the ISR (or in the
+    /// ELR, if the ISR is empty).
     ///
-    /// Partitions for which this is no longer true are left out and reported. If none are left, the step is `Stale`.
+    /// Partitions for which this is no longer true are left out and reported. If none are left, the
+    /// step is `Stale`.
     MovesStillValid,
     /// A majority still reports the broker as unreachable.
     StillUnreachable(BrokerId),
@@ -236,9 +272,9 @@ pub enum ExpectedState {
 impl Action {
     pub fn expected_state(&self) -> ExpectedState {
         match self {
-            Self::RemoveFromIsr { .. } | Self::ReorderAndElect { .. } | Self::ElectPreferred { .. } => {
-                ExpectedState::ReplicaOrderAndLeader
-            }
+            Self::RemoveFromIsr { .. }
+            | Self::ReorderAndElect { .. }
+            | Self::ElectPreferred { .. } => ExpectedState::ReplicaOrderAndLeader,
             Self::Unregister { .. } => ExpectedState::BrokerOutOfIsrs,
             Self::Isolate { .. } | Self::Change(_) => ExpectedState::Accepted,
         }
@@ -246,16 +282,18 @@ impl Action {
 
     pub fn risk(&self) -> Risk {
         match self {
-            Self::RemoveFromIsr { .. } | Self::ReorderAndElect { .. } | Self::ElectPreferred { .. } => Risk::Reversible,
+            Self::RemoveFromIsr { .. }
+            | Self::ReorderAndElect { .. }
+            | Self::ElectPreferred { .. } => Risk::Reversible,
             Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => Risk::Costly,
         }
     }
 
     pub fn moves(&self) -> &[Move] {
         match self {
-            Self::RemoveFromIsr { moves, .. } | Self::ReorderAndElect { moves } | Self::ElectPreferred { moves } => {
-                moves
-            }
+            Self::RemoveFromIsr { moves, .. }
+            | Self::ReorderAndElect { moves }
+            | Self::ElectPreferred { moves } => moves,
             Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => &[],
         }
     }

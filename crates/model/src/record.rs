@@ -23,14 +23,15 @@ use super::time::{LogTime, Millis};
 pub use decision::{DecidedAction, Decision, Inaction, NoPlan};
 pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 pub use outcome::{
-    FailoverStage, JointFailover, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
-    TimelineEntry,
+    FailoverStage, JointFailover, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal,
+    StepStatus, TimelineEntry,
 };
 
 /// The version of the record format. A node stops at a record that it cannot read.
 pub const RECORD_VERSION: u16 = 8;
 
-/// The oldest version that this build can still read and write. The leader needs it until all nodes can read the newest one.
+/// The oldest version that this build can still read and write. The leader needs it until all nodes
+/// can read the newest one.
 pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -44,7 +45,8 @@ pub struct Record {
     pub term: Term,
     /// The digest of all settings that can change a decision.
     pub policy: Digest,
-    /// The incident or change that the record belongs to. If the record opens one, this is the record's own index.
+    /// The incident or change that the record belongs to. If the record opens one, this is the
+    /// record's own index.
     pub incident: Option<IncidentId>,
     pub body: Body,
 }
@@ -89,7 +91,8 @@ pub enum Body {
         #[serde(with = "Millis", rename = "duration_ms")]
         duration: Duration,
     },
-    /// The leader has confirmed that it still leads, so that the remaining steps may be sent for another `valid_for`.
+    /// The leader has confirmed that it still leads, so that the remaining steps may be sent for
+    /// another `valid_for`.
     IntentExtended {
         plan: PlanDigest,
         steps: Vec<StepOutcome>,
@@ -98,7 +101,8 @@ pub enum Body {
     },
     Outcome(Outcome),
     FailedOverTogether(JointFailover),
-    /// An open request can no longer reach Kafka's controllers, and they remove none of its replicas.
+    /// An open request can no longer reach Kafka's controllers, and they remove none of its
+    /// replicas.
     RequestEnded {
         request: OpenRequest,
         why: RequestEnd,
@@ -167,7 +171,8 @@ pub enum Body {
         resolution: Resolution,
     },
     Change(ChangeRecord),
-    /// The progress of a rolling restart. `request` is missing if Tanist itself has noticed something.
+    /// The progress of a rolling restart. `request` is missing if Tanist itself has noticed
+    /// something.
     Restart {
         event: RestartEvent,
         by: Actor,
@@ -187,7 +192,9 @@ pub enum Withdrawal {
     AllNodesDown,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Resolution {
     /// The broker is healthy, and there is nothing to restore.

@@ -1,7 +1,7 @@
 //! A rolling restart of brokers and controllers.
 //!
-//! The nodes decide who is next and keep the progress. The command that restarts a process is in none of these types:
-//! only the call of `tanist restart` knows it, and runs it.
+//! The nodes decide who is next and keep the progress. The command that restarts a process is in
+//! none of these types: only the call of `tanist restart` knows it, and runs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,11 +17,12 @@ use super::operator::restart_check::{Interruption, RestartCheckView};
 use super::time::{LogTime, Millis};
 use crate::json::serde_as_text;
 
-/// How long after the end of its command a process may still run. Strimzi restarts a pod up to two minutes after the
-/// request.
+/// How long after the end of its command a process may still run. Strimzi restarts a pod up to two
+/// minutes after the request.
 pub const GOES_DOWN_WITHIN: Duration = Duration::from_mins(3);
 
-/// A process of Kafka: `b3` or `k101`. One that is both a broker and a controller counts as a broker.
+/// A process of Kafka: `b3` or `k101`. One that is both a broker and a controller counts as a
+/// broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KafkaProcess {
     Broker(BrokerId),
@@ -41,7 +42,8 @@ pub struct Restart {
     /// The newest record about this restart. A step counts only if its sender has seen this record.
     pub last_record: RecordIndex,
     pub last_record_at: LogTime,
-    /// When it began and when its newest record was written, in milliseconds since 1970 UTC. Only for display.
+    /// When it began and when its newest record was written, in milliseconds since 1970 UTC. Only
+    /// for display.
     pub began_wall_ms: u64,
     pub last_record_wall_ms: u64,
 }
@@ -66,7 +68,8 @@ pub enum RestartStatus {
     Cancelled,
 }
 
-/// How far the restart of one process is. `went_down` says whether the nodes have seen it stop since its command began.
+/// How far the restart of one process is. `went_down` says whether the nodes have seen it stop
+/// since its command began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPhase {
@@ -89,14 +92,21 @@ pub enum RestartPhase {
 #[serde(rename_all = "snake_case")]
 pub enum RestartStop {
     /// There is no exit status if the command could not start, or if a signal has ended it.
-    CommandFailed { process: KafkaProcess, exit_status: Option<i32> },
+    CommandFailed {
+        process: KafkaProcess,
+        exit_status: Option<i32>,
+    },
     /// The nodes have not seen the process go down after its command.
     NotRestarted(KafkaProcess),
     /// A broker has gone down although no command ran for it.
-    OtherBrokerDown { broker: BrokerId, incident: IncidentId },
+    OtherBrokerDown {
+        broker: BrokerId,
+        incident: IncidentId,
+    },
     /// This change has ended without moving the leaders away.
     NotDemoted(ChangeId),
-    /// Partitions or the controllers cannot do without this process, so every restart of it interrupts them.
+    /// Partitions or the controllers cannot do without this process, so every restart of it
+    /// interrupts them.
     WouldInterrupt(KafkaProcess),
     /// Somebody has paused Tanist, or has set the mode `observe`.
     MayNotAct,
@@ -110,7 +120,8 @@ pub enum RestartStop {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartCommand {
-    /// Begins a restart of these processes, or of all with `None`. `call` is a random number that identifies the sender.
+    /// Begins a restart of these processes, or of all with `None`. `call` is a random number that
+    /// identifies the sender.
     Begin {
         call: RequestId,
         processes: Option<BTreeSet<KafkaProcess>>,
@@ -150,8 +161,15 @@ pub enum RestartStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartEvent {
-    Began { call: RequestId, processes: BTreeSet<KafkaProcess>, options: RestartOptions },
-    Resumed { call: RequestId, options: RestartOptions },
+    Began {
+        call: RequestId,
+        processes: BTreeSet<KafkaProcess>,
+        options: RestartOptions,
+    },
+    Resumed {
+        call: RequestId,
+        options: RestartOptions,
+    },
     Cancelled,
     Step(RestartStep),
 }
@@ -211,7 +229,11 @@ impl KafkaProcess {
     }
 
     pub fn broker(self) -> Option<BrokerId> {
-        if let Self::Broker(broker) = self { Some(broker) } else { None }
+        if let Self::Broker(broker) = self {
+            Some(broker)
+        } else {
+            None
+        }
     }
 }
 
@@ -228,8 +250,14 @@ impl FromStr for KafkaProcess {
     type Err = IdError;
 
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let process = text.parse().map(Self::Broker).or_else(|_| text.parse().map(Self::Controller));
-        process.map_err(|error| IdError { wanted: "a broker such as b3, or a controller such as k101", ..error })
+        let process = text
+            .parse()
+            .map(Self::Broker)
+            .or_else(|_| text.parse().map(Self::Controller));
+        process.map_err(|error| IdError {
+            wanted: "a broker such as b3, or a controller such as k101",
+            ..error
+        })
     }
 }
 
@@ -243,7 +271,10 @@ impl RestartPhase {
 
     /// Returns whether the command has begun, and the process has not gone down yet.
     pub fn may_go_down(self) -> bool {
-        matches!(self, Self::CommandRuns { went_down: false } | Self::CommandEnded { went_down: false })
+        matches!(
+            self,
+            Self::CommandRuns { went_down: false } | Self::CommandEnded { went_down: false }
+        )
     }
 }
 
@@ -254,12 +285,17 @@ impl Restart {
 
     /// Returns the processes whose phase meets a condition.
     pub fn in_phase(&self, is_wanted: impl Fn(RestartPhase) -> bool) -> BTreeSet<KafkaProcess> {
-        self.processes.iter().filter(|(_, phase)| is_wanted(**phase)).map(|(process, _)| *process).collect()
+        self.processes
+            .iter()
+            .filter(|(_, phase)| is_wanted(**phase))
+            .map(|(process, _)| *process)
+            .collect()
     }
 
     /// Returns whether the broker has to stay demoted.
     pub fn works_on(&self, broker: BrokerId) -> bool {
         let phase = self.processes.get(&KafkaProcess::Broker(broker));
-        !self.has_ended() && phase.is_some_and(|phase| *phase == RestartPhase::Chosen || phase.is_restarting())
+        !self.has_ended()
+            && phase.is_some_and(|phase| *phase == RestartPhase::Chosen || phase.is_restarting())
     }
 }

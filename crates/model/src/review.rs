@@ -14,8 +14,8 @@ use strum::{Display, VariantArray};
 
 use crate::ids::Digest;
 pub use brief::{
-    Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement, StatementId,
-    StatementIdError,
+    Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement,
+    StatementId, StatementIdError,
 };
 pub use rules::{CheckedPlan, HOUSE_RULES, HouseRule, RuleCheck, RuleId};
 
@@ -24,7 +24,8 @@ pub use rules::{CheckedPlan, HOUSE_RULES, HouseRule, RuleCheck, RuleId};
 pub struct Review {
     /// What the model was asked.
     pub brief: ReviewBrief,
-    /// SHA-256 of the whole prompt. It proves that a prompt written again from `brief` is the one that was sent.
+    /// SHA-256 of the whole prompt. It proves that a prompt written again from `brief` is the one
+    /// that was sent.
     pub prompt: Digest,
     /// The model's name in the settings; `None` if no request was sent.
     pub model: Option<String>,
@@ -52,10 +53,11 @@ pub struct ModelReply {
     pub because: Vec<StatementId>,
     /// What the model thinks of the plan.
     pub verdict: ReviewVerdict,
-    /// One sentence in the model's own words; often empty. Without house rules, it has tokens for brokers.
+    /// One sentence in the model's own words; often empty. Without house rules, it has tokens for
+    /// brokers.
     ///
-    /// Servers write the fields in alphabetical order. With house rules, the prompt calls this one `assessment`, so that the model
-    /// thinks before it decides.
+    /// Servers write the fields in alphabetical order. With house rules, the prompt calls this one
+    /// `assessment`, so that the model thinks before it decides.
     #[serde(default, alias = "assessment")]
     pub comment: String,
     /// The house rules that the plan breaks. `None` if the model was not asked about any.
@@ -64,10 +66,13 @@ pub struct ModelReply {
 }
 
 impl Review {
-    /// Returns what follows from the review. It can hold a plan back, but never allows more than the guard.
+    /// Returns what follows from the review. It can hold a plan back, but never allows more than
+    /// the guard.
     pub fn outcome(&self) -> ReviewOutcome {
         match &self.answer {
-            ReviewAnswer::Valid(_) if self.breaks_rule() => ReviewOutcome::Hold(HoldReason::BreaksRule),
+            ReviewAnswer::Valid(_) if self.breaks_rule() => {
+                ReviewOutcome::Hold(HoldReason::BreaksRule)
+            }
             ReviewAnswer::Valid(said) => match said.verdict {
                 ReviewVerdict::Approve => ReviewOutcome::Proceed(ProceedReason::Approved),
                 ReviewVerdict::Veto => ReviewOutcome::Hold(HoldReason::Vetoed),
@@ -82,14 +87,24 @@ impl Review {
         self.brief.rule_check.as_ref().map(|check| check.subject)
     }
 
-    /// Returns the house rules that the plan breaks according to the model, and the person's reason if the plan works against it.
+    /// Returns the house rules that the plan breaks according to the model, and the person's reason
+    /// if the plan works against it.
     pub fn broken(&self) -> impl Iterator<Item = (RuleId, &str)> {
-        let breaks = if let ReviewAnswer::Valid(said) = &self.answer { said.breaks.as_ref() } else { None };
-        let demands = self.brief.rule_check.iter().flat_map(|check| check.demands());
+        let breaks = if let ReviewAnswer::Valid(said) = &self.answer {
+            said.breaks.as_ref()
+        } else {
+            None
+        };
+        let demands = self
+            .brief
+            .rule_check
+            .iter()
+            .flat_map(|check| check.demands());
         demands.filter(move |(id, _)| breaks.is_some_and(|breaks| breaks.contains(id)))
     }
 
-    /// Returns whether the model doubts the plan because of a statement. Validation keeps only statements that support its verdict.
+    /// Returns whether the model doubts the plan because of a statement. Validation keeps only
+    /// statements that support its verdict.
     pub fn cites_doubt(&self) -> bool {
         matches!(&self.answer, ReviewAnswer::Valid(said) if said.verdict != ReviewVerdict::Approve && !said.because.is_empty())
     }
@@ -100,12 +115,15 @@ impl Review {
 }
 
 impl ReviewOutcome {
-    /// Returns what follows if the model gives no usable answer. `checked_as` is `None` if no house rules apply.
+    /// Returns what follows if the model gives no usable answer. `checked_as` is `None` if no house
+    /// rules apply.
     pub fn without_answer(checked_as: Option<CheckedPlan>, why: NoReview) -> Self {
         match checked_as {
             Some(CheckedPlan::Change) => Self::Hold(HoldReason::RulesUnchecked(why)),
             _ if why == NoReview::Off => Self::Proceed(ProceedReason::NoReviewer),
-            Some(CheckedPlan::Restore | CheckedPlan::Failover) | None => Self::Proceed(ProceedReason::NoAnswer(why)),
+            Some(CheckedPlan::Restore | CheckedPlan::Failover) | None => {
+                Self::Proceed(ProceedReason::NoAnswer(why))
+            }
         }
     }
 
@@ -115,7 +133,9 @@ impl ReviewOutcome {
 }
 
 /// What the model thinks of a plan.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display, VariantArray)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display, VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ReviewVerdict {
@@ -126,7 +146,9 @@ pub enum ReviewVerdict {
 }
 
 /// Why there is no usable answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum NoReview {
@@ -165,7 +187,9 @@ pub enum NoReview {
 }
 
 /// What follows from a review, or from a missing one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 #[must_use]
 pub enum ReviewOutcome {
@@ -176,7 +200,9 @@ pub enum ReviewOutcome {
 }
 
 /// Why the guard's ruling stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProceedReason {
     /// A plan of this risk does not wait for a review.
@@ -192,7 +218,9 @@ pub enum ProceedReason {
 }
 
 /// Why people decide.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldReason {
     /// The model vetoed.

@@ -27,7 +27,18 @@ pub enum GuardRuling {
     Held(Vec<Objection>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
+#[derive(
+    Debug,
+    Clone,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Objection {
     /// Too few nodes confirm the failure.
@@ -51,7 +62,8 @@ pub enum Objection {
     Paused,
     /// The plan gives leadership to a suspected broker, without a trial and without need.
     Suspected(BrokerId),
-    /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be at fault.
+    /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be
+    /// at fault.
     BlastRadius {
         unreachable: u32,
         limit: u32,
@@ -71,11 +83,14 @@ pub enum Objection {
     NotAPermutation {
         partition: PartitionId,
     },
-    /// The request could halt Kafka's controllers, because they do not know the log directories of new replicas yet.
+    /// The request could halt Kafka's controllers, because they do not know the log directories of
+    /// new replicas yet.
     MayHaltControllers(PartitionSet),
-    /// A fast failover of these partitions is not allowed, or could cost them more than one replica.
+    /// A fast failover of these partitions is not allowed, or could cost them more than one
+    /// replica.
     MayLoseReplicas(PartitionSet),
-    /// These brokers may still pass an earlier failover on to the controllers, which would undo or disturb the plan.
+    /// These brokers may still pass an earlier failover on to the controllers, which would undo or
+    /// disturb the plan.
     OpenRequest {
         partitions: PartitionSet,
         held_by: BTreeSet<BrokerId>,
@@ -84,8 +99,8 @@ pub enum Objection {
     MinIsr(PartitionSet),
     /// Partitions that work now would become unavailable, and Kafka alone would not cause that.
     Collateral(PartitionSet),
-    /// A replica list names an unregistered broker, or too few registered brokers would remain for the highest
-    /// replication factor.
+    /// A replica list names an unregistered broker, or too few registered brokers would remain for
+    /// the highest replication factor.
     NamesUnregistered(BrokerId),
     NamesCordoned(BrokerId),
     /// The broker is the only ISR or ELR member of these partitions.

@@ -1,4 +1,5 @@
-//! What each receiver of alerts knows. The nodes share it, so that any of them can continue to send.
+//! What each receiver of alerts knows. The nodes share it, so that any of them can continue to
+//! send.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Defines settings. One entry in [`settings!`] contains everything about a setting. Its errors, its line in
-//! `config/tanist.toml` and the check of its range follow from the entry.
+//! Defines settings. One entry in [`settings!`] contains everything about a setting. Its errors,
+//! its line in `config/tanist.toml` and the check of its range follow from the entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -51,25 +51,41 @@ impl<'a> Setting<'a> {
         field: &'a mut T,
     ) -> Self {
         let value = field.to_file();
-        let ends = range.as_ref().map(|range| [range.start().to_file(), range.end().to_file()]);
+        let ends = range
+            .as_ref()
+            .map(|range| [range.start().to_file(), range.end().to_file()]);
         let set = move |written: Json| {
             let new = T::from_file(written)?;
             match &range {
-                Some(range) if !range.contains(&new) => {
-                    Err(format!("must be from {} to {}", range.start().to_file(), range.end().to_file()))
-                }
+                Some(range) if !range.contains(&new) => Err(format!(
+                    "must be from {} to {}",
+                    range.start().to_file(),
+                    range.end().to_file()
+                )),
                 _ => {
                     *field = new;
                     Ok(())
                 }
             }
         };
-        Self { name, help, presence, example, range: ends, value, set: Box::new(set) }
+        Self {
+            name,
+            help,
+            presence,
+            example,
+            range: ends,
+            value,
+            set: Box::new(set),
+        }
     }
 
     /// Sets the value that the settings file contains. Errors: what is wrong with it.
     pub fn set(&mut self, written: Json) -> Result<(), String> {
-        let result = if written == "" { Err("must not be empty".to_owned()) } else { (self.set)(written) };
+        let result = if written == "" {
+            Err("must not be empty".to_owned())
+        } else {
+            (self.set)(written)
+        };
         result.map_err(|error| match &self.example {
             Json::Array(_) | Json::Object(_) => error,
             example => format!("{error}; example: {example}"),
@@ -104,8 +120,8 @@ impl SettingValue for NodeId {}
 impl SettingValue for SaslMechanism {}
 impl SettingValue for SocketAddr {}
 impl<T: Serialize + DeserializeOwned + Ord> SettingValue for BTreeSet<T> {}
-impl<K: Serialize + DeserializeOwned + Ord, T: Serialize + DeserializeOwned + PartialOrd> SettingValue
-    for BTreeMap<K, T>
+impl<K: Serialize + DeserializeOwned + Ord, T: Serialize + DeserializeOwned + PartialOrd>
+    SettingValue for BTreeMap<K, T>
 {
 }
 
@@ -120,17 +136,20 @@ impl<T: SettingValue> SettingValue for Option<T> {
 }
 
 impl SettingValue for PathBuf {
-    /// Refuses a URL in place of the file that should contain it. The URL can be a secret, and `config print` would show
-    /// it.
+    /// Refuses a URL in place of the file that should contain it. The URL can be a secret, and
+    /// `config print` would show it.
     fn from_file(written: Json) -> Result<Self, String> {
         match String::from_file(written)? {
-            text if text.contains("://") => Err("expected the path of a file, not a URL".to_owned()),
+            text if text.contains("://") => {
+                Err("expected the path of a file, not a URL".to_owned())
+            }
             text => Ok(text.into()),
         }
     }
 }
 
-/// A type of which a setting can contain several. If not stated otherwise, the settings file contains an array.
+/// A type of which a setting can contain several. If not stated otherwise, the settings file
+/// contains an array.
 pub trait ListItem: Serialize + DeserializeOwned + PartialOrd {
     fn list_to_file(list: &[Self]) -> Json {
         serde_json::to_value(list).unwrap_or_default()
@@ -157,14 +176,23 @@ impl SettingValue for Duration {
     /// Uses the largest unit that gives a whole number.
     fn to_file(&self) -> Json {
         let ms = self.as_millis();
-        let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
-        let whole = units.into_iter().find(|(unit, _)| ms != 0 && ms.is_multiple_of(*unit));
+        let units = [
+            (86_400_000, "d"),
+            (3_600_000, "h"),
+            (60_000, "m"),
+            (1000, "s"),
+        ];
+        let whole = units
+            .into_iter()
+            .find(|(unit, _)| ms != 0 && ms.is_multiple_of(*unit));
         let (unit, name) = whole.unwrap_or((1, "ms"));
         format!("{}{name}", ms / unit).into()
     }
 
     fn from_file(written: Json) -> Result<Self, String> {
-        let span = written.as_str().and_then(|text| humantime::parse_duration(text).ok());
+        let span = written
+            .as_str()
+            .and_then(|text| humantime::parse_duration(text).ok());
         // Records store whole milliseconds. A finer value would change when it is read back.
         span.filter(|span| span.subsec_nanos() % 1_000_000 == 0)
             .ok_or_else(|| "expected a time in whole milliseconds, with its unit".to_owned())
@@ -172,47 +200,70 @@ impl SettingValue for Duration {
 }
 
 /// A number of bytes. The settings file contains `"50MB"` for `Bytes(50_000_000)`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct Bytes(pub u64);
 
 impl SettingValue for Bytes {
     /// Uses the largest unit that gives a whole number.
     fn to_file(&self) -> Json {
-        let units = [(1_000_000_000, "GB"), (1_000_000, "MB"), (1000, "kB"), (1, "B")];
-        let whole = units.into_iter().find(|(unit, _)| self.0.is_multiple_of(*unit));
+        let units = [
+            (1_000_000_000, "GB"),
+            (1_000_000, "MB"),
+            (1000, "kB"),
+            (1, "B"),
+        ];
+        let whole = units
+            .into_iter()
+            .find(|(unit, _)| self.0.is_multiple_of(*unit));
         let (unit, name) = whole.unwrap_or((1, "B"));
         format!("{}{name}", self.0 / unit).into()
     }
 
     fn from_file(written: Json) -> Result<Self, String> {
-        let bytes = written.as_u64().or_else(|| u64::try_from(parse_bytes(written.as_str()?)?).ok());
-        bytes.map(Self).ok_or_else(|| "expected a number of bytes, with its unit".to_owned())
+        let bytes = written
+            .as_u64()
+            .or_else(|| u64::try_from(parse_bytes(written.as_str()?)?).ok());
+        bytes
+            .map(Self)
+            .ok_or_else(|| "expected a number of bytes, with its unit".to_owned())
     }
 }
 
-/// A share or a factor in 1/1000, because decisions use no floating-point numbers. The settings file contains 1.5 for
-/// `Permille(1500)`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+/// A share or a factor in 1/1000, because decisions use no floating-point numbers. The settings
+/// file contains 1.5 for `Permille(1500)`.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct Permille(pub u32);
 
 impl SettingValue for Permille {
     fn to_file(&self) -> Json {
-        format!("{}.{:03}", self.0 / 1000, self.0 % 1000).parse().unwrap_or_default()
+        format!("{}.{:03}", self.0 / 1000, self.0 % 1000)
+            .parse()
+            .unwrap_or_default()
     }
 
     fn from_file(written: Json) -> Result<Self, String> {
         let text = written.to_string();
         let (whole, decimals) = text.split_once('.').unwrap_or((text.as_str(), ""));
-        let permille = format!("{whole}{decimals:0<3}").parse().ok().filter(|_| decimals.len() <= 3);
-        permille.map(Self).ok_or_else(|| "expected a number with at most three decimals".to_owned())
+        let permille = format!("{whole}{decimals:0<3}")
+            .parse()
+            .ok()
+            .filter(|_| decimals.len() <= 3);
+        permille
+            .map(Self)
+            .ok_or_else(|| "expected a number with at most three decimals".to_owned())
     }
 }
 
 /// Defines a section of the settings file as a struct. Several sections can use the same struct.
 ///
-/// An entry consists of the help text, the name, the type, the default, and the valid range if there is one:
+/// An entry consists of the help text, the name, the type, the default, and the valid range if
+/// there is one:
 ///
 /// ```text
 /// /// Interval between pings to each broker.
@@ -220,9 +271,12 @@ impl SettingValue for Permille {
 /// ```
 ///
 /// - `as "tls.cert"` after the name sets a different name for the settings file.
-/// - Instead of a default, a setting can have `required EXAMPLE` or, if its type is an `Option`, `optional EXAMPLE`.
-/// - `#[serde(...)]` below the help text sets the name and the format in records. Add the unit to the name.
-/// - A secret stands in a file of its own. The setting contains only the path: `key_file: Option<PathBuf>`.
+/// - Instead of a default, a setting can have `required EXAMPLE` or, if its type is an `Option`,
+///   `optional EXAMPLE`.
+/// - `#[serde(...)]` below the help text sets the name and the format in records. Add the unit to
+///   the name.
+/// - A secret stands in a file of its own. The setting contains only the path:
+///   `key_file: Option<PathBuf>`.
 #[macro_export]
 macro_rules! settings {
     ($(#[$attribute:meta])* pub struct $section:ident {
@@ -286,20 +340,40 @@ mod tests {
 
     #[test]
     fn factors_are_written_as_decimal_numbers() {
-        for (permille, text) in [(1500, "1.5"), (3000, "3.0"), (340, "0.34"), (5, "0.005"), (0, "0.0")] {
+        for (permille, text) in [
+            (1500, "1.5"),
+            (3000, "3.0"),
+            (340, "0.34"),
+            (5, "0.005"),
+            (0, "0.0"),
+        ] {
             assert_eq!(Permille(permille).to_file().to_string(), text);
-            assert_eq!(Permille::from_file(text.parse().unwrap()), Ok(Permille(permille)));
+            assert_eq!(
+                Permille::from_file(text.parse().unwrap()),
+                Ok(Permille(permille))
+            );
         }
         assert_eq!(Permille::from_file(Json::from(3)), Ok(Permille(3000)));
         for wrong in ["1.0005", "-1", "\"1.5\"", "true", "1e30"] {
-            assert!(Permille::from_file(wrong.parse().unwrap()).is_err(), "{wrong}");
+            assert!(
+                Permille::from_file(wrong.parse().unwrap()).is_err(),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn sizes_are_written_in_the_largest_whole_unit() {
-        for (bytes, text) in [(50_000_000, "50MB"), (1_500_000, "1500kB"), (2_000_000_000, "2GB"), (7, "7B")] {
-            assert_eq!((Bytes(bytes).to_file(), Bytes::from_file(text.into())), (text.into(), Ok(Bytes(bytes))));
+        for (bytes, text) in [
+            (50_000_000, "50MB"),
+            (1_500_000, "1500kB"),
+            (2_000_000_000, "2GB"),
+            (7, "7B"),
+        ] {
+            assert_eq!(
+                (Bytes(bytes).to_file(), Bytes::from_file(text.into())),
+                (text.into(), Ok(Bytes(bytes)))
+            );
         }
         assert_eq!(Bytes::from_file(50_000_000.into()), Ok(Bytes(50_000_000)));
         for wrong in [Json::from("50 apples"), Json::from(-1), Json::from("-1MB")] {
@@ -309,8 +383,16 @@ mod tests {
 
     #[test]
     fn times_are_written_in_the_largest_whole_unit() {
-        for (span, text) in [(ms(1500), "1500ms"), (secs(300), "5m"), (DAY * 30, "30d"), (ms(0), "0ms")] {
-            assert_eq!((span.to_file(), Duration::from_file(text.into())), (text.into(), Ok(span)));
+        for (span, text) in [
+            (ms(1500), "1500ms"),
+            (secs(300), "5m"),
+            (DAY * 30, "30d"),
+            (ms(0), "0ms"),
+        ] {
+            assert_eq!(
+                (span.to_file(), Duration::from_file(text.into())),
+                (text.into(), Ok(span))
+            );
         }
         assert!(Duration::from_file("1500us".into()).is_err());
         assert!(Duration::from_file(250.into()).is_err());

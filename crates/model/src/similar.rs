@@ -5,20 +5,37 @@ use std::collections::BTreeSet;
 use super::ids::Rack;
 
 /// Returns the most similar names. The best one comes first.
-pub fn similar<'a>(name: &str, names: impl IntoIterator<Item = &'a str>, count: usize) -> Vec<&'a str> {
-    let mut rated: Vec<_> = names.into_iter().map(|other| (strsim::jaro_winkler(name, other), other)).collect();
-    rated.sort_by(|(one, name), (other, other_name)| other.total_cmp(one).then(name.cmp(other_name)));
-    rated.into_iter().take(count).map(|(_, name)| name).collect()
+pub fn similar<'a>(
+    name: &str,
+    names: impl IntoIterator<Item = &'a str>,
+    count: usize,
+) -> Vec<&'a str> {
+    let mut rated: Vec<_> = names
+        .into_iter()
+        .map(|other| (strsim::jaro_winkler(name, other), other))
+        .collect();
+    rated.sort_by(|(one, name), (other, other_name)| {
+        other.total_cmp(one).then(name.cmp(other_name))
+    });
+    rated
+        .into_iter()
+        .take(count)
+        .map(|(_, name)| name)
+        .collect()
 }
 
-/// Returns the rack that somebody means: the one with this name, or the only one that ends with it. So `b` stands for
-/// `eu-west-1b`.
+/// Returns the rack that somebody means: the one with this name, or the only one that ends with it.
+/// So `b` stands for `eu-west-1b`.
 pub fn meant_rack<'a>(name: &str, racks: impl IntoIterator<Item = &'a Rack>) -> Option<&'a Rack> {
     let racks: BTreeSet<&Rack> = racks.into_iter().collect();
     let name = name.to_lowercase();
     let exact = racks.iter().find(|rack| rack.0.to_lowercase() == name);
-    let mut ending = racks.iter().filter(|rack| rack.0.to_lowercase().ends_with(&name));
-    exact.or_else(|| ending.next().filter(|_| ending.next().is_none())).copied()
+    let mut ending = racks
+        .iter()
+        .filter(|rack| rack.0.to_lowercase().ends_with(&name));
+    exact
+        .or_else(|| ending.next().filter(|_| ending.next().is_none()))
+        .copied()
 }
 
 #[cfg(test)]
@@ -37,7 +54,13 @@ mod tests {
     fn rack_can_be_named_by_its_end() {
         let racks = ["eu-west-1a", "eu-west-1b"].map(|name| Rack(name.to_owned()));
         let meant = |name| meant_rack(name, &racks).map(|rack| rack.0.as_str());
-        assert_eq!([meant("b"), meant("EU-WEST-1A"), meant("c")], [Some("eu-west-1b"), Some("eu-west-1a"), None]);
-        assert_eq!(meant_rack("1", &["a1", "b1"].map(|name| Rack(name.to_owned()))), None);
+        assert_eq!(
+            [meant("b"), meant("EU-WEST-1A"), meant("c")],
+            [Some("eu-west-1b"), Some("eu-west-1a"), None]
+        );
+        assert_eq!(
+            meant_rack("1", &["a1", "b1"].map(|name| Rack(name.to_owned()))),
+            None
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Snapshots: everything that one decision depends on, from all nodes, with a list of missing data.
 //!
-//! Together with the policy, a snapshot is complete, so a recorded decision can be computed again at any time.
+//! Together with the policy, a snapshot is complete, so a recorded decision can be computed again
+//! at any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,37 +34,41 @@ pub struct Snapshot {
     pub topology_age: Duration,
     /// The brokers that have sent the topology.
     pub topology_sources: BTreeSet<BrokerId>,
-    /// The load of each broker in the whole cluster. `topology` may contain only the partitions that the decision
-    /// affects.
+    /// The load of each broker in the whole cluster. `topology` may contain only the partitions
+    /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
     pub log_ends: PerReplica<LogEnd>,
-    /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are missing.
+    /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
+    /// missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub records_in_per_sec: PerReplica<u64>,
-    /// How fast each replica grew between the last two readings of its broker's log directories. Replicas that did not
-    /// grow are missing.
+    /// How fast each replica grew between the last two readings of its broker's log directories.
+    /// Replicas that did not grow are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub bytes_in_per_sec: PerReplica<u64>,
     /// Partitions that are being reassigned, from `ListPartitionReassignments`.
     pub reassigning: BTreeSet<PartitionId>,
-    /// Brokers whose log directories are all cordoned (KIP-1066). They must not lead, and no replica list may name
-    /// them.
+    /// Brokers whose log directories are all cordoned (KIP-1066). They must not lead, and no
+    /// replica list may name them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cordoned: BTreeSet<BrokerId>,
-    /// Replicas whose log directory is certainly in Kafka's metadata, on brokers with several log directories or an
-    /// unknown number of them. On all other brokers, it always is.
+    /// Replicas whose log directory is certainly in Kafka's metadata, on brokers with several log
+    /// directories or an unknown number of them. On all other brokers, it always is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known_directories: BTreeMap<BrokerId, Arc<PartitionSet>>,
     /// The releases of brokers on which the project has not tested fast failovers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untested_releases: BTreeSet<KafkaRelease>,
-    /// Brokers that Kafka has unfenced some seconds ago. They may not have opened their client ports yet.
+    /// Brokers that Kafka has unfenced some seconds ago. They may not have opened their client
+    /// ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
-    /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies to.
+    /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies
+    /// to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exhausted_throttles: BTreeMap<BrokerId, BTreeSet<TopicId>>,
-    /// In-sync followers that have lacked records for seconds, with the partitions whose writes wait for them.
+    /// In-sync followers that have lacked records for seconds, with the partitions whose writes
+    /// wait for them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled_followers: BTreeMap<BrokerId, PartitionSet>,
     /// Constraints from Tanist's own replicated state.
@@ -74,12 +79,17 @@ pub struct Snapshot {
 impl Snapshot {
     /// Returns whether writes to the partition have waited for this follower for seconds.
     pub fn writes_wait_for(&self, follower: BrokerId, id: &PartitionId) -> bool {
-        self.stalled_followers.get(&follower).is_some_and(|partitions| partitions.contains(id))
+        self.stalled_followers
+            .get(&follower)
+            .is_some_and(|partitions| partitions.contains(id))
     }
 
-    /// Returns whether a throttle would keep this follower from fetching in a new leader epoch of the partition.
+    /// Returns whether a throttle would keep this follower from fetching in a new leader epoch of
+    /// the partition.
     pub fn throttle_would_stall(&self, follower: BrokerId, id: &PartitionId) -> bool {
-        self.exhausted_throttles.get(&follower).is_some_and(|topics| topics.contains(&id.topic))
+        self.exhausted_throttles
+            .get(&follower)
+            .is_some_and(|topics| topics.contains(&id.topic))
     }
 
     pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
@@ -88,20 +98,30 @@ impl Snapshot {
 
     /// See [`BrokerRecord::may_lead`].
     pub fn may_lead(&self, broker: BrokerId) -> Eligibility {
-        self.constraints.brokers.get(&broker).map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
+        self.constraints
+            .brokers
+            .get(&broker)
+            .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
     }
 
     /// Returns the broker whose outage an open incident is about.
     pub fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
         let mut brokers = self.constraints.brokers.keys().copied();
-        brokers.find(|broker| self.outage(*broker).is_some_and(|outage| outage.incident == incident))
+        brokers.find(|broker| {
+            self.outage(*broker)
+                .is_some_and(|outage| outage.incident == incident)
+        })
     }
 
-    /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or of all but one.
-    /// Otherwise, a request that names the partition several times can halt Kafka's controllers.
+    /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or
+    /// of all but one. Otherwise, a request that names the partition several times can halt Kafka's
+    /// controllers.
     pub fn knows_directories(&self, id: &PartitionId, partition: &Partition) -> bool {
-        let is_unknown =
-            |broker: &&BrokerId| self.known_directories.get(broker).is_some_and(|known| !known.contains(id));
+        let is_unknown = |broker: &&BrokerId| {
+            self.known_directories
+                .get(broker)
+                .is_some_and(|known| !known.contains(id))
+        };
         partition.replicas.iter().filter(is_unknown).count() < 2
     }
 }
@@ -109,7 +129,8 @@ impl Snapshot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerLoad {
     pub partitions_led: u32,
-    /// Partitions of internal topics that it leads. It is the coordinator of their groups and transactions.
+    /// Partitions of internal topics that it leads. It is the coordinator of their groups and
+    /// transactions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub internal_partitions_led: u32,
     pub replicas: u32,

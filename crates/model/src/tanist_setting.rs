@@ -1,4 +1,5 @@
-//! The settings of Tanist that people can change while it runs. The policy has their defaults and ranges.
+//! The settings of Tanist that people can change while it runs. The policy has their defaults and
+//! ranges.
 
 use std::collections::BTreeMap;
 
@@ -30,19 +31,25 @@ pub enum BolderValue {
 }
 
 const fn setting(name: &'static str, bolder: BolderValue, effect: &'static str) -> TanistSetting {
-    TanistSetting { name, effect, bolder }
+    TanistSetting {
+        name,
+        effect,
+        bolder,
+    }
 }
 
 pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     setting(
         "act.mode",
         BolderValue::Higher,
-        "whether Tanist only observes (observe), asks before it acts (approve) or acts by itself (auto)",
+        "whether Tanist only observes (observe), asks before it acts (approve) or acts by itself \
+         (auto)",
     ),
     setting(
         FAST_FAILOVER,
         BolderValue::Higher,
-        "on which Kafka releases Tanist takes a failed broker out of the ISRs at once (never, tested or always)",
+        "on which Kafka releases Tanist takes a failed broker out of the ISRs at once (never, \
+         tested or always)",
     ),
     setting(
         "act.failback_after",
@@ -54,13 +61,21 @@ pub const TANIST_SETTINGS: [TanistSetting; 7] = [
         BolderValue::Higher,
         "how much each broker may send and receive per second for a change",
     ),
-    setting("detect.timeout", BolderValue::Lower, "how long a broker may be silent before it counts as failed"),
+    setting(
+        "detect.timeout",
+        BolderValue::Lower,
+        "how long a broker may be silent before it counts as failed",
+    ),
     setting(
         "detect.healthy_after",
         BolderValue::Lower,
         "how long a broker must answer after an outage before it counts as healthy",
     ),
-    setting(HOUSE_RULES, BolderValue::Any, "against which house rules the language model holds each plan"),
+    setting(
+        HOUSE_RULES,
+        BolderValue::Any,
+        "against which house rules the language model holds each plan",
+    ),
 ];
 
 pub fn tanist_setting(name: &str) -> Option<&'static TanistSetting> {

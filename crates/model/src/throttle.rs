@@ -7,11 +7,17 @@ use super::ids::BrokerId;
 use super::topology::PartitionSet;
 
 /// The limits of each broker in bytes per second: what it sends as a leader, and what it receives.
-pub const THROTTLE_RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+pub const THROTTLE_RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
 
-/// The settings of topics that name the throttled replicas: those that send, and those that receive.
-pub const THROTTLED_REPLICAS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// The settings of topics that name the throttled replicas: those that send, and those that
+/// receive.
+pub const THROTTLED_REPLICAS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
 
 /// Copies that a throttle delays too much.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +27,7 @@ pub struct ThrottledCopies {
     pub brokers: BTreeSet<BrokerId>,
     /// The lowest limit.
     pub bytes_per_s: u64,
-    /// How long copying takes. `None` if producers write faster than the limit, so that it never ends.
+    /// How long copying takes. `None` if producers write faster than the limit, so that it never
+    /// ends.
     pub takes: Option<Duration>,
 }

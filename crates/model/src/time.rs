@@ -10,7 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A point in time on this machine's monotonic clock, in microseconds since an arbitrary start.
 ///
 /// Never send it to another node: send the age instead.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct Timestamp(pub u64);
 
@@ -32,9 +34,11 @@ impl Timestamp {
 
 /// Log time in milliseconds, which decides when something expires.
 ///
-/// The leader writes it into each record: the last record's time plus the time that has passed since. It never goes
-/// back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+/// The leader writes it into each record: the last record's time plus the time that has passed
+/// since. It never goes back.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct LogTime(pub u64);
 
@@ -69,7 +73,8 @@ fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Writes a `Duration` as whole milliseconds. Use it with `#[serde(with = "Millis", rename = "..._ms")]`.
+/// Writes a `Duration` as whole milliseconds. Use it with
+/// `#[serde(with = "Millis", rename = "..._ms")]`.
 #[derive(Debug)]
 pub struct Millis;
 
@@ -88,11 +93,16 @@ impl Millis {
 }
 
 impl OptionalMillis {
-    pub fn serialize<S: Serializer>(span: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(
+        span: &Option<Duration>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         span.map(millis).serialize(serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Duration>, D::Error> {
         Ok(Option::<u64>::deserialize(deserializer)?.map(Duration::from_millis))
     }
 }

@@ -1,4 +1,5 @@
-//! The topic settings that people can change through Tanist, with their valid values (Kafka's `TopicConfig`).
+//! The topic settings that people can change through Tanist, with their valid values (Kafka's
+//! `TopicConfig`).
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ pub struct KafkaSetting {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValidValues {
-    /// In milliseconds. People can also write `7d`. If the smallest value is -1, it means "unlimited".
+    /// In milliseconds. People can also write `7d`. If the smallest value is -1, it means
+    /// "unlimited".
     Time {
         min_ms: i64,
     },
@@ -81,7 +83,12 @@ pub(super) const fn setting(
     danger: Danger,
     effect: &'static str,
 ) -> KafkaSetting {
-    KafkaSetting { name, values, effect, danger }
+    KafkaSetting {
+        name,
+        values,
+        effect,
+        danger,
+    }
 }
 
 pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
@@ -93,7 +100,10 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     ),
     setting(
         RETENTION_BYTES,
-        ValidValues::Bytes { min: UNLIMITED, max: i64::MAX },
+        ValidValues::Bytes {
+            min: UNLIMITED,
+            max: i64::MAX,
+        },
         Danger::LowerDeletes,
         "how many bytes Kafka keeps of each partition",
     ),
@@ -101,11 +111,15 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
         "cleanup.policy",
         ValidValues::OneOf(&["delete", "compact", "compact,delete"]),
         Danger::AnotherPolicyDeletes,
-        "whether Kafka deletes old records (delete) or keeps the newest record of each key (compact)",
+        "whether Kafka deletes old records (delete) or keeps the newest record of each key \
+         (compact)",
     ),
     setting(
         MIN_ISR,
-        ValidValues::Count { min: 1, max: INT_MAX },
+        ValidValues::Count {
+            min: 1,
+            max: INT_MAX,
+        },
         Danger::LowerMeansFewerCopies,
         "how many replicas must have a record before a write with acks=all succeeds",
     ),
@@ -117,7 +131,10 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     ),
     setting(
         MAX_MESSAGE_BYTES,
-        ValidValues::Bytes { min: 0, max: INT_MAX },
+        ValidValues::Bytes {
+            min: 0,
+            max: INT_MAX,
+        },
         Danger::LowerRefusesBatches,
         "how large a batch of records may be; larger ones are refused",
     ),
@@ -135,7 +152,10 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     ),
     setting(
         SEGMENT_BYTES,
-        ValidValues::Bytes { min: 1_048_576, max: INT_MAX },
+        ValidValues::Bytes {
+            min: 1_048_576,
+            max: INT_MAX,
+        },
         Danger::LowMeansManyFiles(16 << 20),
         "at which size Kafka begins a new file; it deletes and compacts only complete files",
     ),
@@ -191,17 +211,28 @@ impl KafkaSetting {
     /// Returns the value as Kafka expects it, or the values that are allowed.
     pub fn parse(&self, text: &str) -> Result<String, String> {
         let text = text.trim();
-        let whole = |min: i64, max: i64, value: Option<i64>| value.filter(|value| (min..=max).contains(value));
+        let whole = |min: i64, max: i64, value: Option<i64>| {
+            value.filter(|value| (min..=max).contains(value))
+        };
         let value = match self.values {
-            ValidValues::Time { min_ms } => whole(min_ms, i64::MAX, parse_ms(text)).map(|ms| ms.to_string()),
-            ValidValues::Bytes { min, max } => whole(min, max, parse_bytes(text)).map(|bytes| bytes.to_string()),
-            ValidValues::Count { min, max } => whole(min, max, text.parse().ok()).map(|count| count.to_string()),
+            ValidValues::Time { min_ms } => {
+                whole(min_ms, i64::MAX, parse_ms(text)).map(|ms| ms.to_string())
+            }
+            ValidValues::Bytes { min, max } => {
+                whole(min, max, parse_bytes(text)).map(|bytes| bytes.to_string())
+            }
+            ValidValues::Count { min, max } => {
+                whole(min, max, text.parse().ok()).map(|count| count.to_string())
+            }
             ValidValues::Share => is_share(text).then(|| text.to_owned()),
             ValidValues::OneOf(words) => {
                 let mut parts: Vec<&str> = text.split(',').map(str::trim).collect();
                 parts.sort_unstable();
                 let wanted = parts.join(",");
-                words.iter().find(|word| word.eq_ignore_ascii_case(&wanted)).map(|word| (*word).to_owned())
+                words
+                    .iter()
+                    .find(|word| word.eq_ignore_ascii_case(&wanted))
+                    .map(|word| (*word).to_owned())
             }
         };
         value.ok_or_else(|| self.allowed())
@@ -210,10 +241,18 @@ impl KafkaSetting {
     /// Returns the valid values as text.
     pub fn allowed(&self) -> String {
         match self.values {
-            ValidValues::Time { min_ms: UNLIMITED } => "a time such as 7d or 12h, or -1 for no limit".to_owned(),
-            ValidValues::Time { min_ms } => format!("a time such as 7d or 12h, at least {min_ms} ms"),
-            ValidValues::Bytes { min: UNLIMITED, .. } => "a size such as 10GB, or -1 for no limit".to_owned(),
-            ValidValues::Bytes { min, max } => format!("a size such as 10MB, from {min} to {max} bytes"),
+            ValidValues::Time { min_ms: UNLIMITED } => {
+                "a time such as 7d or 12h, or -1 for no limit".to_owned()
+            }
+            ValidValues::Time { min_ms } => {
+                format!("a time such as 7d or 12h, at least {min_ms} ms")
+            }
+            ValidValues::Bytes { min: UNLIMITED, .. } => {
+                "a size such as 10GB, or -1 for no limit".to_owned()
+            }
+            ValidValues::Bytes { min, max } => {
+                format!("a size such as 10MB, from {min} to {max} bytes")
+            }
             ValidValues::Count { min, .. } => format!("a whole number from {min}"),
             ValidValues::Share => "a number from 0 to 1, such as 0.5".to_owned(),
             ValidValues::OneOf(words) => words.join(" or "),
@@ -222,7 +261,11 @@ impl KafkaSetting {
 
     /// Returns how clients can suffer if the value changes. `None` is an unknown value.
     pub fn harm(&self, from: Option<&str>, to: Option<&str>) -> Option<Harm> {
-        let amount = |text: &str| text.parse().ok().map(|value: i64| if value < 0 { i64::MAX } else { value });
+        let amount = |text: &str| {
+            text.parse()
+                .ok()
+                .map(|value: i64| if value < 0 { i64::MAX } else { value })
+        };
         let is_lower = to.and_then(amount).unwrap_or(0) < from.and_then(amount).unwrap_or(i64::MAX);
         match self.danger {
             Danger::None => None,
@@ -230,16 +273,22 @@ impl KafkaSetting {
             Danger::LowerRefusesBatches => is_lower.then_some(Harm::RefusedBatches),
             Danger::LowerMeansFewerCopies => is_lower.then_some(Harm::FewerCopies),
             Danger::LowerRefusesTimestamps => is_lower.then_some(Harm::RefusedTimestamps),
-            Danger::CreateTimeRefusesTimestamps => (to != Some("LogAppendTime")).then_some(Harm::RefusedTimestamps),
-            Danger::LowMeansManyFiles(least) => {
-                (is_lower && to.and_then(amount).is_some_and(|to| to < least)).then_some(Harm::ManyFiles)
+            Danger::CreateTimeRefusesTimestamps => {
+                (to != Some("LogAppendTime")).then_some(Harm::RefusedTimestamps)
             }
+            Danger::LowMeansManyFiles(least) => (is_lower
+                && to.and_then(amount).is_some_and(|to| to < least))
+            .then_some(Harm::ManyFiles),
             Danger::AnotherPolicyDeletes => {
-                let had = |policy: &str| from.is_some_and(|from| from.split(',').any(|known| known.trim() == policy));
+                let had = |policy: &str| {
+                    from.is_some_and(|from| from.split(',').any(|known| known.trim() == policy))
+                };
                 let is_safe = to.is_some_and(|to| to.split(',').all(had));
                 (!is_safe).then_some(Harm::Deletion)
             }
-            Danger::TrueAllowsUncleanElections => (to != Some("false")).then_some(Harm::UncleanElection),
+            Danger::TrueAllowsUncleanElections => {
+                (to != Some("false")).then_some(Harm::UncleanElection)
+            }
         }
     }
 }
@@ -266,14 +315,17 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
         ("b", 1),
     ];
     let text = text.to_lowercase();
-    let (number, unit) =
-        UNITS.iter().find_map(|(name, bytes)| Some((text.strip_suffix(name)?, *bytes))).unwrap_or((text.as_str(), 1));
+    let (number, unit) = UNITS
+        .iter()
+        .find_map(|(name, bytes)| Some((text.strip_suffix(name)?, *bytes)))
+        .unwrap_or((text.as_str(), 1));
     number.trim().parse::<i64>().ok()?.checked_mul(unit)
 }
 
 fn is_share(text: &str) -> bool {
     let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
-    let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_digit());
+    let is_number =
+        |digits: &str| !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_digit());
     let is_zero = |digits: &str| digits.bytes().all(|digit| digit == b'0');
     is_number(decimals) && (whole == "0" || whole == "1" && is_zero(decimals))
 }
@@ -296,7 +348,11 @@ mod tests {
             ("cleanup.policy", "delete, compact", Some("compact,delete")),
             ("cleanup.policy", "delete,delete", None),
             ("compression.type", "ZSTD", Some("zstd")),
-            ("message.timestamp.type", "logappendtime", Some("LogAppendTime")),
+            (
+                "message.timestamp.type",
+                "logappendtime",
+                Some("LogAppendTime"),
+            ),
             ("min.insync.replicas", "0", None),
             ("min.cleanable.dirty.ratio", "0.5", Some("0.5")),
             ("min.cleanable.dirty.ratio", "1.0", Some("1.0")),
@@ -304,7 +360,11 @@ mod tests {
             ("min.cleanable.dirty.ratio", "0.", None),
         ];
         for (name, text, value) in cases {
-            assert_eq!(topic_setting(name).unwrap().parse(text).ok().as_deref(), value, "{name}={text}");
+            assert_eq!(
+                topic_setting(name).unwrap().parse(text).ok().as_deref(),
+                value,
+                "{name}={text}"
+            );
         }
     }
 
@@ -318,22 +378,61 @@ mod tests {
             ("retention.ms", Some("-1"), Some("1000"), deletion),
             ("retention.ms", None, Some("1000"), deletion),
             ("retention.ms", Some("1000"), None, deletion),
-            ("cleanup.policy", Some("compact,delete"), Some("compact"), None),
+            (
+                "cleanup.policy",
+                Some("compact,delete"),
+                Some("compact"),
+                None,
+            ),
             ("cleanup.policy", Some("delete"), Some("compact"), deletion),
             ("cleanup.policy", Some("compact"), None, deletion),
-            ("unclean.leader.election.enable", Some("false"), Some("true"), Some(Harm::UncleanElection)),
-            ("unclean.leader.election.enable", Some("true"), Some("false"), None),
+            (
+                "unclean.leader.election.enable",
+                Some("false"),
+                Some("true"),
+                Some(Harm::UncleanElection),
+            ),
+            (
+                "unclean.leader.election.enable",
+                Some("true"),
+                Some("false"),
+                None,
+            ),
             ("compression.type", None, Some("zstd"), None),
-            ("max.message.bytes", Some("1048588"), Some("5"), Some(Harm::RefusedBatches)),
+            (
+                "max.message.bytes",
+                Some("1048588"),
+                Some("5"),
+                Some(Harm::RefusedBatches),
+            ),
             ("max.message.bytes", Some("1048588"), Some("5000000"), None),
-            ("min.insync.replicas", Some("2"), Some("1"), Some(Harm::FewerCopies)),
+            (
+                "min.insync.replicas",
+                Some("2"),
+                Some("1"),
+                Some(Harm::FewerCopies),
+            ),
             ("min.insync.replicas", Some("1"), Some("2"), None),
-            ("segment.ms", Some("604800000"), Some("1"), Some(Harm::ManyFiles)),
+            (
+                "segment.ms",
+                Some("604800000"),
+                Some("1"),
+                Some(Harm::ManyFiles),
+            ),
             ("segment.ms", Some("604800000"), Some("3600000"), None),
-            ("message.timestamp.before.max.ms", Some("9223372036854775807"), Some("5"), Some(Harm::RefusedTimestamps)),
+            (
+                "message.timestamp.before.max.ms",
+                Some("9223372036854775807"),
+                Some("5"),
+                Some(Harm::RefusedTimestamps),
+            ),
         ];
         for (name, from, to, harm) in cases {
-            assert_eq!(topic_setting(name).unwrap().harm(from, to), harm, "{name}: {from:?} to {to:?}");
+            assert_eq!(
+                topic_setting(name).unwrap().harm(from, to),
+                harm,
+                "{name}: {from:?} to {to:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The cluster's topology: registered brokers, partitions, leaders and ISRs. It says nothing about the brokers' health.
+//! The cluster's topology: registered brokers, partitions, leaders and ISRs. It says nothing about
+//! the brokers' health.
 
 mod merge;
 mod partition_groups;
@@ -17,7 +18,8 @@ use crate::json::schema_as;
 /// How many names the answer to a wrong name offers.
 const SIMILAR_MAX: usize = 3;
 
-/// The topics in which Kafka stores the commits of groups, and the state of transactions. It creates each at its first use.
+/// The topics in which Kafka stores the commits of groups, and the state of transactions. It
+/// creates each at its first use.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
@@ -38,7 +40,19 @@ pub struct Registration {
     pub state: BrokerState,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "lowercase")]
 pub enum BrokerState {
@@ -54,8 +68,8 @@ pub enum BrokerState {
 }
 
 impl BrokerState {
-    /// Returns `true` if Kafka does not use the broker. Kafka 3.9 lists only unfenced brokers, so `Unknown` counts as
-    /// well.
+    /// Returns `true` if Kafka does not use the broker. Kafka 3.9 lists only unfenced brokers, so
+    /// `Unknown` counts as well.
     pub fn is_out_of_service(self) -> bool {
         matches!(self, Self::Fenced | Self::Unregistered | Self::Unknown)
     }
@@ -67,7 +81,8 @@ pub struct Topic {
     pub name: String,
     /// Kafka's internal topics, such as `__consumer_offsets`.
     pub internal: bool,
-    /// The effective `min.insync.replicas`, if known. Kafka also limits it to the replication factor.
+    /// The effective `min.insync.replicas`, if known. Kafka also limits it to the replication
+    /// factor.
     pub min_isr: Option<u16>,
 }
 
@@ -85,24 +100,31 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Returns how many replicas must be in sync for acks=all writes, if `min.insync.replicas` is known. Kafka limits it
-    /// to the replication factor.
+    /// Returns how many replicas must be in sync for acks=all writes, if `min.insync.replicas` is
+    /// known. Kafka limits it to the replication factor.
     pub fn min_isr(&self, topic: Option<&Topic>) -> Option<usize> {
         Some(usize::from(topic?.min_isr?).min(self.replicas.len()))
     }
 
-    /// Returns whether the partition accepts writes without one of its replicas, if all others are in sync.
+    /// Returns whether the partition accepts writes without one of its replicas, if all others are
+    /// in sync.
     pub fn has_spare_replica(&self, topic: Option<&Topic>) -> bool {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
     pub fn is_fully_in_sync(&self) -> bool {
-        self.replicas.iter().all(|replica| self.isr.contains(replica))
+        self.replicas
+            .iter()
+            .all(|replica| self.isr.contains(replica))
     }
 
     /// Returns the brokers with all acknowledged records.
     pub fn complete_copies(&self) -> &BTreeSet<BrokerId> {
-        if self.isr.is_empty() { &self.elr } else { &self.isr }
+        if self.isr.is_empty() {
+            &self.elr
+        } else {
+            &self.isr
+        }
     }
 }
 
@@ -124,34 +146,53 @@ pub struct OngoingReassignment {
 }
 
 impl OngoingReassignment {
-    /// Returns whether the partition loses replicas and gets none. A failover can start this by mistake.
+    /// Returns whether the partition loses replicas and gets none. A failover can start this by
+    /// mistake.
     ///
-    /// If somebody else's reassignment began just before the failover, Kafka adds and removes the same replicas.
+    /// If somebody else's reassignment began just before the failover, Kafka adds and removes the
+    /// same replicas.
     pub fn only_removes(&self) -> bool {
-        !self.removing.is_empty() && self.adding.iter().all(|broker| self.removing.contains(broker))
+        !self.removing.is_empty()
+            && self
+                .adding
+                .iter()
+                .all(|broker| self.removing.contains(broker))
     }
 }
 
 /// A set of partitions. In JSON, each topic has a list of number ranges.
 ///
-/// In memory, all ranges are in one sorted list, because a plan can contain tens of thousands of partitions.
+/// In memory, all ranges are in one sorted list, because a plan can contain tens of thousands of
+/// partitions.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct PartitionSet(Vec<(TopicId, PartitionRange)>);
 
 /// Partition numbers from the first to the last, both included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct PartitionRange(pub i32, pub i32);
 
 impl Topology {
-    /// Returns the topics that somebody may have meant by a name that does not exist. The best one comes first.
+    /// Returns the topics that somebody may have meant by a name that does not exist. The best one
+    /// comes first.
     pub fn topics_like(&self, name: &str) -> Vec<String> {
-        let names = self.topics.values().filter(|topic| !topic.internal).map(|topic| topic.name.as_str());
-        similar(name, names, SIMILAR_MAX).into_iter().map(str::to_owned).collect()
+        let names = self
+            .topics
+            .values()
+            .filter(|topic| !topic.internal)
+            .map(|topic| topic.name.as_str());
+        similar(name, names, SIMILAR_MAX)
+            .into_iter()
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns whether a broker is registered, and neither fenced nor shutting down.
     pub fn is_active(&self, broker: BrokerId) -> bool {
-        self.brokers.get(&broker).is_some_and(|known| known.state == BrokerState::Active)
+        self.brokers
+            .get(&broker)
+            .is_some_and(|known| known.state == BrokerState::Active)
     }
 
     /// Returns all partitions in order, each with its topic.
@@ -159,26 +200,42 @@ impl Topology {
         let mut topics = self.topics.iter().peekable();
         self.partitions.iter().map(move |(id, partition)| {
             while topics.next_if(|(topic, _)| **topic < id.topic).is_some() {}
-            let topic = topics.peek().filter(|(topic, _)| **topic == id.topic).map(|(_, topic)| *topic);
+            let topic = topics
+                .peek()
+                .filter(|(topic, _)| **topic == id.topic)
+                .map(|(_, topic)| *topic);
             (id, partition, topic)
         })
     }
 
     /// Returns the partitions of a topic in order.
     pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = (PartitionId, &Partition)> {
-        self.partitions.range(PartitionId::all_of(topic)).map(|(id, partition)| (*id, partition))
+        self.partitions
+            .range(PartitionId::all_of(topic))
+            .map(|(id, partition)| (*id, partition))
     }
 
-    /// Returns the partitions of each broker. If `only` is not empty, returns only those partitions.
-    pub fn partitions_by_broker(&self, only: &BTreeSet<PartitionId>) -> BTreeMap<BrokerId, Vec<PartitionId>> {
+    /// Returns the partitions of each broker. If `only` is not empty, returns only those
+    /// partitions.
+    pub fn partitions_by_broker(
+        &self,
+        only: &BTreeSet<PartitionId>,
+    ) -> BTreeMap<BrokerId, Vec<PartitionId>> {
         let mut hosted: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
         let mut take = |id: &PartitionId, partition: &Partition| {
-            partition.replicas.iter().for_each(|broker| hosted.entry(*broker).or_default().push(*id));
+            partition
+                .replicas
+                .iter()
+                .for_each(|broker| hosted.entry(*broker).or_default().push(*id));
         };
         if only.is_empty() {
-            self.partitions.iter().for_each(|(id, partition)| take(id, partition));
+            self.partitions
+                .iter()
+                .for_each(|(id, partition)| take(id, partition));
         } else {
-            only.iter().filter_map(|id| Some((id, self.partitions.get(id)?))).for_each(|(id, found)| take(id, found));
+            only.iter()
+                .filter_map(|id| Some((id, self.partitions.get(id)?)))
+                .for_each(|(id, found)| take(id, found));
         }
         hosted
     }
@@ -186,13 +243,21 @@ impl Topology {
 
 impl PartitionSet {
     pub fn iter(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.0
-            .iter()
-            .flat_map(|(topic, range)| (range.0..=range.1).map(move |number| PartitionId { topic: *topic, number }))
+        self.0.iter().flat_map(|(topic, range)| {
+            (range.0..=range.1).map(move |number| PartitionId {
+                topic: *topic,
+                number,
+            })
+        })
     }
 
     pub fn len(&self) -> usize {
-        self.0.iter().map(|(_, range)| usize::try_from(i64::from(range.1) - i64::from(range.0) + 1).unwrap_or(0)).sum()
+        self.0
+            .iter()
+            .map(|(_, range)| {
+                usize::try_from(i64::from(range.1) - i64::from(range.0) + 1).unwrap_or(0)
+            })
+            .sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -200,21 +265,33 @@ impl PartitionSet {
     }
 
     pub fn contains(&self, partition: &PartitionId) -> bool {
-        let from = self.0.partition_point(|(topic, _)| *topic < partition.topic);
-        let of_topic = self.0.iter().skip(from).take_while(|(topic, _)| *topic == partition.topic);
-        of_topic.into_iter().any(|(_, range)| range.0 <= partition.number && partition.number <= range.1)
+        let from = self
+            .0
+            .partition_point(|(topic, _)| *topic < partition.topic);
+        let of_topic = self
+            .0
+            .iter()
+            .skip(from)
+            .take_while(|(topic, _)| *topic == partition.topic);
+        of_topic
+            .into_iter()
+            .any(|(_, range)| range.0 <= partition.number && partition.number <= range.1)
     }
 
     fn topics(&self) -> impl Iterator<Item = (&TopicId, TopicRanges<'_>)> {
         let topics = self.0.chunk_by(|(topic, _), (next, _)| topic == next);
-        topics.filter_map(|of_topic| of_topic.first().map(|(topic, _)| (topic, TopicRanges(of_topic))))
+        topics.filter_map(|of_topic| {
+            of_topic
+                .first()
+                .map(|(topic, _)| (topic, TopicRanges(of_topic)))
+        })
     }
 }
 
 impl FromIterator<PartitionId> for PartitionSet {
     fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> Self {
-        // Use a sorted list instead of a set. Each plan needs sets of tens of thousands, and the input is mostly
-        // sorted.
+        // Use a sorted list instead of a set. Each plan needs sets of tens of thousands, and the
+        // input is mostly sorted.
         let mut sorted: Vec<PartitionId> = partitions.into_iter().collect();
         if !sorted.is_sorted() {
             sorted.sort_unstable();
@@ -222,7 +299,9 @@ impl FromIterator<PartitionId> for PartitionSet {
         let mut ranges: Vec<(TopicId, PartitionRange)> = Vec::with_capacity(sorted.len());
         for PartitionId { topic, number } in sorted {
             match ranges.last_mut() {
-                Some((last, range)) if *last == topic && i64::from(number) <= i64::from(range.1) + 1 => {
+                Some((last, range))
+                    if *last == topic && i64::from(number) <= i64::from(range.1) + 1 =>
+                {
                     range.1 = number
                 }
                 Some(_) | None => ranges.push((topic, PartitionRange(number, number))),
@@ -236,7 +315,9 @@ impl FromIterator<PartitionId> for PartitionSet {
 /// Compares topic by topic. For a topic, the number of ranges counts first.
 impl Ord for PartitionSet {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.topics().map(|(_, ranges)| ranges.0).cmp(other.topics().map(|(_, ranges)| ranges.0))
+        self.topics()
+            .map(|(_, ranges)| ranges.0)
+            .cmp(other.topics().map(|(_, ranges)| ranges.0))
     }
 }
 
@@ -283,7 +364,9 @@ impl Serialize for TopicRanges<'_> {
 
 impl fmt::Debug for TopicRanges<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|(_, range)| range)).finish()
+        f.debug_list()
+            .entries(self.0.iter().map(|(_, range)| range))
+            .finish()
     }
 }
 
@@ -295,13 +378,23 @@ mod tests {
     fn partition_set_survives_a_round_trip() {
         let topic = TopicId([1; 16]);
         let numbers = [5, 0, 1, 2, 9, 6];
-        let set: PartitionSet = numbers.iter().map(|&number| PartitionId { topic, number }).collect();
-        assert_eq!(serde_json::to_string(&set).unwrap(), format!("{{\"{topic}\":[[0,2],[5,6],[9,9]]}}"));
-        assert_eq!(set.iter().map(|p| p.number).collect::<Vec<_>>(), [0, 1, 2, 5, 6, 9]);
+        let set: PartitionSet = numbers
+            .iter()
+            .map(|&number| PartitionId { topic, number })
+            .collect();
+        assert_eq!(
+            serde_json::to_string(&set).unwrap(),
+            format!("{{\"{topic}\":[[0,2],[5,6],[9,9]]}}")
+        );
+        assert_eq!(
+            set.iter().map(|p| p.number).collect::<Vec<_>>(),
+            [0, 1, 2, 5, 6, 9]
+        );
         assert_eq!(set.len(), 6);
         assert!(set.contains(&PartitionId { topic, number: 6 }));
         assert!(!set.contains(&PartitionId { topic, number: 7 }));
-        let again: PartitionSet = serde_json::from_str(&serde_json::to_string(&set).unwrap()).unwrap();
+        let again: PartitionSet =
+            serde_json::from_str(&serde_json::to_string(&set).unwrap()).unwrap();
         assert_eq!(again, set);
     }
 
@@ -310,14 +403,27 @@ mod tests {
         let set = |partitions: &[(u8, i32)]| -> PartitionSet {
             partitions
                 .iter()
-                .map(|(topic, number)| PartitionId { topic: TopicId([*topic; 16]), number: *number })
+                .map(|(topic, number)| PartitionId {
+                    topic: TopicId([*topic; 16]),
+                    number: *number,
+                })
                 .collect()
         };
-        let sets =
-            [set(&[]), set(&[(1, 0)]), set(&[(1, 0), (2, 0)]), set(&[(1, 0), (1, 5)]), set(&[(1, 1)]), set(&[(2, 0)])];
+        let sets = [
+            set(&[]),
+            set(&[(1, 0)]),
+            set(&[(1, 0), (2, 0)]),
+            set(&[(1, 0), (1, 5)]),
+            set(&[(1, 1)]),
+            set(&[(2, 0)]),
+        ];
         for (index, set) in sets.iter().enumerate() {
             for (other_index, other) in sets.iter().enumerate() {
-                assert_eq!(set.cmp(other), index.cmp(&other_index), "{set:?} against {other:?}");
+                assert_eq!(
+                    set.cmp(other),
+                    index.cmp(&other_index),
+                    "{set:?} against {other:?}"
+                );
             }
         }
     }
@@ -334,10 +440,21 @@ mod tests {
             elr: BTreeSet::new(),
             reassigning: false,
         };
-        let partitions = [(id(0), list(&[2, 1])), (id(1), list(&[3])), (id(2), list(&[1, 3]))];
-        let topology = Topology { partitions: partitions.into_iter().collect(), ..Topology::default() };
-        let hosted =
-            |only: &[PartitionId]| format!("{:?}", topology.partitions_by_broker(&only.iter().copied().collect()));
+        let partitions = [
+            (id(0), list(&[2, 1])),
+            (id(1), list(&[3])),
+            (id(2), list(&[1, 3])),
+        ];
+        let topology = Topology {
+            partitions: partitions.into_iter().collect(),
+            ..Topology::default()
+        };
+        let hosted = |only: &[PartitionId]| {
+            format!(
+                "{:?}",
+                topology.partitions_by_broker(&only.iter().copied().collect())
+            )
+        };
         let all = BTreeMap::from([
             (BrokerId(1), vec![id(0), id(2)]),
             (BrokerId(2), vec![id(0)]),
@@ -345,6 +462,10 @@ mod tests {
         ]);
         assert_eq!(hosted(&[]), format!("{all:?}"));
         let named = BTreeMap::from([(BrokerId(1), vec![id(2)]), (BrokerId(3), vec![id(2)])]);
-        assert_eq!(hosted(&[id(2), id(7)]), format!("{named:?}"), "unknown partitions are ignored");
+        assert_eq!(
+            hosted(&[id(2), id(7)]),
+            format!("{named:?}"),
+            "unknown partitions are ignored"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The actions that texts offer. Each has its command and the request that does the same.
 //!
-//! A test in `src/command_language/arguments.rs` reads each command with the parser of the command line, and compares the two.
+//! A test in `src/command_language/arguments.rs` reads each command with the parser of the command
+//! line, and compares the two.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,9 @@ use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::question::{Detail, WhyQuestion};
-use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::replication::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_model::operator::{Reason, RequestBody};
 use tanist_model::plan::PlanDigest;
@@ -27,18 +30,25 @@ pub const LISTED_RECORDS: u32 = 50;
 
 /// A command of another program, or one that people must complete.
 pub fn command(command: impl Into<String>) -> Text {
-    Text::action(Action { command: command.into(), request: None })
+    Text::action(Action {
+        command: command.into(),
+        request: None,
+    })
 }
 
 /// Kafka's tool gives a reassignment other brokers.
 pub fn reassign_by_hand() -> Text {
     command(
-        "kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional --reassignment-json-file FILE",
+        "kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
+         --reassignment-json-file FILE",
     )
 }
 
 fn tanist(words: &str, request: impl Into<Option<RequestBody>>) -> Text {
-    Text::action(Action { command: format!("tanist {words}"), request: request.into() })
+    Text::action(Action {
+        command: format!("tanist {words}"),
+        request: request.into(),
+    })
 }
 
 pub fn status() -> Text {
@@ -51,9 +61,17 @@ pub fn risks() -> Text {
 
 pub fn what_if(question: WhatIf) -> Text {
     let mut words = vec!["whatif".to_owned()];
-    words.extend(question.failed.iter().map(|target| shell_word(&target.to_string())));
+    words.extend(
+        question
+            .failed
+            .iter()
+            .map(|target| shell_word(&target.to_string())),
+    );
     words.extend(question.failed.is_empty().then(|| "--all".to_owned()));
-    words.extend((question.fault != BrokerFailure::Crash).then(|| format!("--fault {}", question.fault.word())));
+    words.extend(
+        (question.fault != BrokerFailure::Crash)
+            .then(|| format!("--fault {}", question.fault.word())),
+    );
     words.extend(question.details.then(|| "--details".to_owned()));
     words.extend(question.review.then(|| "--review".to_owned()));
     tanist(&words.join(" "), RequestBody::WhatIf(question))
@@ -72,10 +90,20 @@ pub fn partitions(problem: Option<PartitionProblem>) -> Text {
         Some(PartitionProblem::UnderReplicated) => " --under-replicated",
         Some(PartitionProblem::Lagging) => " --lagging",
     };
-    let (filter, page) = (PartitionFilter::default(), PartitionPage::Worst { limit: LISTED_PARTITIONS });
+    let (filter, page) = (
+        PartitionFilter::default(),
+        PartitionPage::Worst {
+            limit: LISTED_PARTITIONS,
+        },
+    );
     tanist(
         &format!("partitions{option}"),
-        RequestBody::Partitions(PartitionQuery { topic: None, problem, filter, page }),
+        RequestBody::Partitions(PartitionQuery {
+            topic: None,
+            problem,
+            filter,
+            page,
+        }),
     )
 }
 
@@ -84,7 +112,10 @@ pub fn group(name: &str) -> Text {
     if shell_word(name) != name || name.starts_with('-') {
         return tanist("groups", RequestBody::Groups(GroupQuery::default()));
     }
-    let query = GroupQuery { name: Some(name.to_owned()), ..GroupQuery::default() };
+    let query = GroupQuery {
+        name: Some(name.to_owned()),
+        ..GroupQuery::default()
+    };
     tanist(&format!("groups {name}"), RequestBody::Groups(query))
 }
 
@@ -94,29 +125,54 @@ pub fn why(incident: IncidentId) -> Text {
 
 /// `question` is what people would type after `tanist why`.
 pub fn ask_why(question: &str) -> Text {
-    let request = question.parse::<WhyQuestion>().ok().map(|question| RequestBody::Why { question });
+    let request = question
+        .parse::<WhyQuestion>()
+        .ok()
+        .map(|question| RequestBody::Why { question });
     tanist(&format!("why {}", escape(question)), request)
 }
 
 /// Asks again for the long answer. `question` is that of an explanation, and begins with "why".
 pub fn more_details(question: &str) -> Text {
     let asked = question.parse::<WhyQuestion>().ok();
-    let request = asked.map(|asked| RequestBody::Why { question: WhyQuestion { detail: Detail::Full, ..asked } });
+    let request = asked.map(|asked| RequestBody::Why {
+        question: WhyQuestion {
+            detail: Detail::Full,
+            ..asked
+        },
+    });
     tanist(&format!("{} --details", escape(question)), request)
 }
 
 pub fn audit_list() -> Text {
-    tanist("audit list", RequestBody::AuditList { limit: LISTED_RECORDS, incident: None, since: None })
+    tanist(
+        "audit list",
+        RequestBody::AuditList {
+            limit: LISTED_RECORDS,
+            incident: None,
+            since: None,
+        },
+    )
 }
 
 pub fn records_of(change: ChangeId) -> Text {
-    let request = RequestBody::AuditList { limit: LISTED_RECORDS, incident: Some(change.0), since: None };
+    let request = RequestBody::AuditList {
+        limit: LISTED_RECORDS,
+        incident: Some(change.0),
+        since: None,
+    };
     tanist(&format!("audit list --incident {change}"), request)
 }
 
 pub fn restart_check(broker: BrokerId) -> Text {
-    let check = RestartCheck { broker, interruption: Interruption::Forbidden };
-    tanist(&format!("restart-check {broker}"), RequestBody::RestartCheck(check))
+    let check = RestartCheck {
+        broker,
+        interruption: Interruption::Forbidden,
+    };
+    tanist(
+        &format!("restart-check {broker}"),
+        RequestBody::RestartCheck(check),
+    )
 }
 
 pub fn resume() -> Text {
@@ -124,7 +180,10 @@ pub fn resume() -> Text {
 }
 
 pub fn isolate(broker: BrokerId) -> Text {
-    tanist(&format!("isolate {broker}"), RequestBody::Isolate { broker })
+    tanist(
+        &format!("isolate {broker}"),
+        RequestBody::Isolate { broker },
+    )
 }
 
 pub fn undo(incident: IncidentId) -> Text {
@@ -132,7 +191,12 @@ pub fn undo(incident: IncidentId) -> Text {
 }
 
 pub fn end_maintenance(broker: BrokerId) -> Text {
-    tanist(&format!("maintenance end --broker {}", broker.0), RequestBody::EndMaintenance { brokers: [broker].into() })
+    tanist(
+        &format!("maintenance end --broker {}", broker.0),
+        RequestBody::EndMaintenance {
+            brokers: [broker].into(),
+        },
+    )
 }
 
 pub fn list_plans() -> Text {
@@ -141,17 +205,32 @@ pub fn list_plans() -> Text {
 
 pub fn show_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
-    tanist(&format!("plan show {digest}"), digest.parse().ok().map(|digest| RequestBody::PlanShow { digest }))
+    tanist(
+        &format!("plan show {digest}"),
+        digest
+            .parse()
+            .ok()
+            .map(|digest| RequestBody::PlanShow { digest }),
+    )
 }
 
 pub fn approve_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
-    tanist(&format!("approve {digest}"), digest.parse().ok().map(|digest| RequestBody::Approve { digest }))
+    tanist(
+        &format!("approve {digest}"),
+        digest
+            .parse()
+            .ok()
+            .map(|digest| RequestBody::Approve { digest }),
+    )
 }
 
 pub fn reject_plan(plan: &PlanDigest) -> Text {
     let (digest, reason) = (plan.short(), Reason::to_fill_in());
-    let request = digest.parse().ok().map(|digest| RequestBody::Reject { digest, reason });
+    let request = digest
+        .parse()
+        .ok()
+        .map(|digest| RequestBody::Reject { digest, reason });
     tanist(&format!("reject {digest} --reason TEXT"), request)
 }
 
@@ -160,31 +239,53 @@ pub fn list_changes() -> Text {
 }
 
 pub fn show_change(change: ChangeId) -> Text {
-    tanist(&format!("change show {change}"), RequestBody::Change(ChangeCommand::Show { change }))
+    tanist(
+        &format!("change show {change}"),
+        RequestBody::Change(ChangeCommand::Show { change }),
+    )
 }
 
 pub fn approve_change(change: ChangeId) -> Text {
-    tanist(&format!("approve {change}"), RequestBody::Change(ChangeCommand::Approve { change }))
+    tanist(
+        &format!("approve {change}"),
+        RequestBody::Change(ChangeCommand::Approve { change }),
+    )
 }
 
 pub fn reject_change(change: ChangeId) -> Text {
-    let request = ChangeCommand::Reject { change, reason: Reason::to_fill_in() };
-    tanist(&format!("reject {change} --reason TEXT"), RequestBody::Change(request))
+    let request = ChangeCommand::Reject {
+        change,
+        reason: Reason::to_fill_in(),
+    };
+    tanist(
+        &format!("reject {change} --reason TEXT"),
+        RequestBody::Change(request),
+    )
 }
 
 pub fn pause_change(change: ChangeId) -> Text {
-    let request = ChangeCommand::Pause { change, reason: Reason::to_fill_in() };
-    tanist(&format!("change pause {change} --reason TEXT"), RequestBody::Change(request))
+    let request = ChangeCommand::Pause {
+        change,
+        reason: Reason::to_fill_in(),
+    };
+    tanist(
+        &format!("change pause {change} --reason TEXT"),
+        RequestBody::Change(request),
+    )
 }
 
 pub fn resume_change(change: ChangeId) -> Text {
-    tanist(&format!("change resume {change}"), RequestBody::Change(ChangeCommand::Resume { change }))
+    tanist(
+        &format!("change resume {change}"),
+        RequestBody::Change(ChangeCommand::Resume { change }),
+    )
 }
 
 /// Requests a change.
 pub fn change(request: &ChangeRequest) -> Text {
     let needs_file = matches!(request, ChangeRequest::Reassign { .. });
-    let propose = (!needs_file).then(|| RequestBody::Change(ChangeCommand::propose(request.clone())));
+    let propose =
+        (!needs_file).then(|| RequestBody::Change(ChangeCommand::propose(request.clone())));
     tanist(&format!("change {}", change_words(request)), propose)
 }
 
@@ -196,52 +297,119 @@ pub fn preview(request: ChangeRequest) -> Text {
 
 /// Requests a change of one of Tanist's own settings. `None` returns to the settings files.
 pub fn set(name: &str, value: Option<&str>) -> Text {
-    change(&ChangeRequest::TanistSetting { name: name.to_owned(), value: value.map(str::to_owned), reason: None })
+    change(&ChangeRequest::TanistSetting {
+        name: name.to_owned(),
+        value: value.map(str::to_owned),
+        reason: None,
+    })
 }
 
 pub fn balance(what: BalanceGoal) -> Text {
-    change(&ChangeRequest::Balance { what, bytes_max: None })
+    change(&ChangeRequest::Balance {
+        what,
+        bytes_max: None,
+    })
 }
 
 /// Like [`balance`] of the leaders, which is the default.
 pub fn balance_leaders() -> Text {
-    let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
-    tanist("change balance", RequestBody::Change(ChangeCommand::propose(request)))
+    let request = ChangeRequest::Balance {
+        what: BalanceGoal::Leaders,
+        bytes_max: None,
+    };
+    tanist(
+        "change balance",
+        RequestBody::Change(ChangeCommand::propose(request)),
+    )
 }
 
 pub fn promote(broker: BrokerId) -> Text {
-    let request = ChangeRequest::Promote { brokers: [broker].into() };
-    tanist(&format!("promote {}", broker.0), RequestBody::Change(ChangeCommand::propose(request)))
+    let request = ChangeRequest::Promote {
+        brokers: [broker].into(),
+    };
+    tanist(
+        &format!("promote {}", broker.0),
+        RequestBody::Change(ChangeCommand::propose(request)),
+    )
 }
 
 /// Returns the words after `tanist change`.
 fn change_words(request: &ChangeRequest) -> String {
     let internal = |internal: bool| if internal { " --internal" } else { "" };
-    let ids = |brokers: &BTreeSet<BrokerId>| brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(" ");
+    let ids = |brokers: &BTreeSet<BrokerId>| {
+        brokers
+            .iter()
+            .map(|id| id.0.to_string())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     match request {
-        ChangeRequest::Replicas { topic, count, internal: is_internal } => {
-            format!("replicas {} {count}{}", topic.text(), internal(*is_internal))
+        ChangeRequest::Replicas {
+            topic,
+            count,
+            internal: is_internal,
+        } => {
+            format!(
+                "replicas {} {count}{}",
+                topic.text(),
+                internal(*is_internal)
+            )
         }
-        ChangeRequest::Partitions { topic, count: PartitionCount::To(total) } => {
+        ChangeRequest::Partitions {
+            topic,
+            count: PartitionCount::To(total),
+        } => {
             format!("partitions {} --to {total}", topic.text())
         }
-        ChangeRequest::Partitions { topic, count: PartitionCount::By(more) } => {
+        ChangeRequest::Partitions {
+            topic,
+            count: PartitionCount::By(more),
+        } => {
             format!("partitions {} --by {more}", topic.text())
         }
-        ChangeRequest::Setting { topic, name, value, internal: is_internal } => {
+        ChangeRequest::Setting {
+            topic,
+            name,
+            value,
+            internal: is_internal,
+        } => {
             let value = value.as_deref().unwrap_or("default");
-            format!("config {} {}={}{}", topic.text(), escape(name), escape(value), internal(*is_internal))
+            format!(
+                "config {} {}={}{}",
+                topic.text(),
+                escape(name),
+                escape(value),
+                internal(*is_internal)
+            )
         }
-        ChangeRequest::BrokerSetting { broker, name, value } => {
-            let owner = broker.map_or_else(|| "--all-brokers".to_owned(), |broker| format!("--broker {}", broker.0));
-            format!("config {owner} {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
+        ChangeRequest::BrokerSetting {
+            broker,
+            name,
+            value,
+        } => {
+            let owner = broker.map_or_else(
+                || "--all-brokers".to_owned(),
+                |broker| format!("--broker {}", broker.0),
+            );
+            format!(
+                "config {owner} {}={}",
+                escape(name),
+                escape(value.as_deref().unwrap_or("default"))
+            )
         }
         ChangeRequest::TanistSetting { name, value, .. } => {
-            format!("setting {}={}", escape(name), shell_word(value.as_deref().unwrap_or("default")))
+            format!(
+                "setting {}={}",
+                escape(name),
+                shell_word(value.as_deref().unwrap_or("default"))
+            )
         }
         ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
         ChangeRequest::Return { broker } => format!("return {}", broker.0),
-        ChangeRequest::Demote { brokers, end: DemotionEnd::After { lasts } } => {
+        ChangeRequest::Demote {
+            brokers,
+            end: DemotionEnd::After { lasts },
+        } => {
             format!("demote {} --until {}s", ids(brokers), lasts.as_secs())
         }
         ChangeRequest::Demote { brokers, .. } => format!("demote {}", ids(brokers)),
@@ -251,11 +419,20 @@ fn change_words(request: &ChangeRequest) -> String {
                 BalanceGoal::Leaders => "--leaders",
                 BalanceGoal::Replicas => "--replicas",
             };
-            let limit = bytes_max.map(|bytes| format!(" --max-bytes {bytes}")).unwrap_or_default();
+            let limit = bytes_max
+                .map(|bytes| format!(" --max-bytes {bytes}"))
+                .unwrap_or_default();
             format!("balance {what}{limit}")
         }
-        ChangeRequest::Create { topic, partitions, profile } => {
-            format!("create {} --partitions {partitions} --profile {profile}", topic.text())
+        ChangeRequest::Create {
+            topic,
+            partitions,
+            profile,
+        } => {
+            format!(
+                "create {} --partitions {partitions} --profile {profile}",
+                topic.text()
+            )
         }
         ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
         ChangeRequest::Undo { change } => format!("undo {change}"),
@@ -275,16 +452,34 @@ mod tests {
     fn actions_of_alerts_keep_their_bytes() {
         let (incident, topic) = (IncidentId(17), "orders".parse().unwrap());
         let changes = [
-            ChangeRequest::Replicas { topic, count: 3, internal: false },
-            ChangeRequest::Return { broker: BrokerId(2) },
-            ChangeRequest::Undo { change: ChangeId(incident) },
+            ChangeRequest::Replicas {
+                topic,
+                count: 3,
+                internal: false,
+            },
+            ChangeRequest::Return {
+                broker: BrokerId(2),
+            },
+            ChangeRequest::Undo {
+                change: ChangeId(incident),
+            },
         ];
-        let mut all =
-            Text::from_iter([why(incident), undo(incident), show_plan(&Digest([10; 32])), status(), resume()]);
-        all.extend([partitions(None), group("billing"), show_change(ChangeId(incident))]);
+        let mut all = Text::from_iter([
+            why(incident),
+            undo(incident),
+            show_plan(&Digest([10; 32])),
+            status(),
+            resume(),
+        ]);
+        all.extend([
+            partitions(None),
+            group("billing"),
+            show_change(ChangeId(incident)),
+        ]);
         all.extend(changes.iter().map(change));
-        let bytes =
-            all.actions().map(|action| String::from_utf8(to_canonical_bytes(&action.request).unwrap()).unwrap());
+        let bytes = all
+            .actions()
+            .map(|action| String::from_utf8(to_canonical_bytes(&action.request).unwrap()).unwrap());
         expect![[r#"
             {"why":{"question":"why inc-17"}}
             {"undo":{"incident":17}}

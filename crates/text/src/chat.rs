@@ -1,7 +1,9 @@
-//! Understands sentences of operators: [`understand`] turns each into `tanist` commands, or into a question back.
+//! Understands sentences of operators: [`understand`] turns each into `tanist` commands, or into a
+//! question back.
 //!
-//! It compares them with the known sentences in `sentences.toml`. A question gets the answer of the most similar one at once. A
-//! change is requested only if its sentence is known word for word. Otherwise, the operator chooses from the most similar commands.
+//! It compares them with the known sentences in `sentences.toml`. A question gets the answer of the
+//! most similar one at once. A change is requested only if its sentence is known word for word.
+//! Otherwise, the operator chooses from the most similar commands.
 
 mod memory;
 mod names;
@@ -14,28 +16,42 @@ pub use names::Names;
 
 use jiff::civil::DateTime;
 
-use memory::{Guess, GuessedMeaning, Memory, as_preview, best_first, fill, memory, requests_change};
+use memory::{
+    Guess, GuessedMeaning, Memory, as_preview, best_first, fill, memory, requests_change,
+};
 use tanist_model::operator::chat::{Clarification, Focus, Interpretation, Meaning, Sentence};
 use things::{Item, Kind, Reading, Thing, items, tokens};
 
 /// This many commands are offered.
 const CHOICES_MAX: usize = 3;
 
-/// An order that changes nothing is carried out at once if it is this similar to a known one, in thousandths.
+/// An order that changes nothing is carried out at once if it is this similar to a known one, in
+/// thousandths.
 const CLEAR_SIMILARITY: u32 = 200;
 
 /// A sentence that begins with one of these words asks for facts.
 const QUESTION_WORDS: [&str; 19] = [
-    "which", "what", "whats", "who", "why", "when", "where", "how", "is", "are", "was", "were", "did", "does", "has",
-    "have", "will", "any", "anything",
+    "which", "what", "whats", "who", "why", "when", "where", "how", "is", "are", "was", "were",
+    "did", "does", "has", "have", "will", "any", "anything",
 ];
 
 /// These words can stand before them.
 const OPENINGS: [&str; 8] = ["please", "hey", "so", "and", "ok", "tell", "show", "me"];
 
-/// A sentence with one of these words may ask for the opposite of a change, so it gets only previews.
-const DOUBTS: [&str; 10] =
-    ["not", "don't", "dont", "never", "except", "unless", "if", "nobody", "shouldn't", "without"];
+/// A sentence with one of these words may ask for the opposite of a change, so it gets only
+/// previews.
+const DOUBTS: [&str; 10] = [
+    "not",
+    "don't",
+    "dont",
+    "never",
+    "except",
+    "unless",
+    "if",
+    "nobody",
+    "shouldn't",
+    "without",
+];
 
 /// What a sentence may lead to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +80,15 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let tokens = tokens(sentence.text());
     let mut readings = vec![Reading::Plain];
     for (at, token) in tokens.iter().enumerate() {
-        readings.extend(context.names.topics.contains(token).then_some(Reading::Topic(at)));
-        let is_group = context.names.groups.contains(token) && !context.names.topics.contains(token);
+        readings.extend(
+            context
+                .names
+                .topics
+                .contains(token)
+                .then_some(Reading::Topic(at)),
+        );
+        let is_group =
+            context.names.groups.contains(token) && !context.names.topics.contains(token);
         readings.extend(is_group.then_some(Reading::Group(at)));
     }
     readings.extend([Kind::Topic, Kind::Broker, Kind::Change].map(Reading::It));
@@ -73,40 +96,67 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
     let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
     let mood = mood(sentence, &words);
-    let known = readings.iter().find_map(|items| Some((exact_meaning(memory, items, mood)?, items)));
+    let known = readings
+        .iter()
+        .find_map(|items| Some((exact_meaning(memory, items, mood)?, items)));
     if let Some((meaning, items)) = known {
         return Interpretation::of(meaning, focus(items, context.focus));
     }
     readings.push(read(Reading::Corrected));
     let guesses = readings.iter().map(|items| (memory.similar(items), items));
     // Of equally good ones, the first counts.
-    let best = guesses.reduce(|best, other| if similarity(&best.0) < similarity(&other.0) { other } else { best });
+    let best = guesses.reduce(|best, other| {
+        if similarity(&best.0) < similarity(&other.0) {
+            other
+        } else {
+            best
+        }
+    });
     let Some((mut guesses, whole)) = best else {
         return Interpretation::of(Meaning::NotUnderstood, context.focus.clone());
     };
-    // People often tell their situation before or after their wish. It may name what the wish is about.
+    // People often tell their situation before or after their wish. It may name what the wish is
+    // about.
     for clause in clauses(sentence.text()) {
         let mut clause = items(&things::tokens(clause), Reading::Plain, memory, context);
-        let kind = |item: &Item| if let Item::Thing(thing) = item { Some(thing.kind) } else { None };
-        let is_missing = |item: &&Item| kind(item).is_some() && clause.iter().all(|own| kind(own) != kind(item));
+        let kind = |item: &Item| {
+            if let Item::Thing(thing) = item {
+                Some(thing.kind)
+            } else {
+                None
+            }
+        };
+        let is_missing =
+            |item: &&Item| kind(item).is_some() && clause.iter().all(|own| kind(own) != kind(item));
         let others: Vec<Item> = whole.iter().filter(is_missing).cloned().collect();
         clause.extend(others);
-        let weaker = |guess: Guess| Guess { similarity: guess.similarity * 3 / 4, ..guess };
+        let weaker = |guess: Guess| Guess {
+            similarity: guess.similarity * 3 / 4,
+            ..guess
+        };
         guesses.extend(memory.similar(&clause).into_iter().map(weaker));
     }
     guesses.retain(|guess| mood != Mood::Question || !guess.is_change);
     if mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
-        guesses.iter_mut().for_each(|guess| guess.meaning.preview_only());
+        guesses
+            .iter_mut()
+            .for_each(|guess| guess.meaning.preview_only());
     }
     guessed(&best_first(guesses), mood, focus(whole, context.focus))
 }
 
 /// Returns the parts between punctuation, if there are several.
 fn clauses(sentence: &str) -> Vec<&str> {
-    let clauses =
-        sentence.split([',', ';', '?', '!']).flat_map(|part| part.split(". ")).flat_map(|part| part.split(": "));
+    let clauses = sentence
+        .split([',', ';', '?', '!'])
+        .flat_map(|part| part.split(". "))
+        .flat_map(|part| part.split(": "));
     let clauses: Vec<&str> = clauses.filter(|clause| !clause.trim().is_empty()).collect();
-    if clauses.len() == 1 { Vec::new() } else { clauses }
+    if clauses.len() == 1 {
+        Vec::new()
+    } else {
+        clauses
+    }
 }
 
 fn similarity(guesses: &[Guess]) -> u32 {
@@ -120,16 +170,27 @@ fn command(command: &str) -> String {
 fn mood(sentence: &Sentence, words: &[String]) -> Mood {
     let asks = |people: &[&str]| {
         let verbs = ["can", "could", "may", "should", "shall", "would", "do"];
-        words.array_windows().any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
+        words
+            .array_windows()
+            .any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
     };
     // "What's" and "why'd" count, too.
-    let first = words.iter().find(|word| !OPENINGS.contains(&word.as_str())).and_then(|word| word.split('\'').next());
+    let first = words
+        .iter()
+        .find(|word| !OPENINGS.contains(&word.as_str()))
+        .and_then(|word| word.split('\'').next());
     let begins_with = |beginnings: &[&str]| first.is_some_and(|first| beginnings.contains(&first));
     match () {
         () if begins_with(&["how"]) && asks(&["i", "we"]) => Mood::Consideration,
-        () if begins_with(&["what", "how"]) && words.iter().any(|word| word == "would") => Mood::Consideration,
-        () if begins_with(&QUESTION_WORDS) || begins_with(&["do"]) && asks(&["i", "we", "you"]) => Mood::Question,
-        () if asks(&["i", "we"]) || sentence.text().ends_with('?') && !asks(&["you"]) => Mood::Consideration,
+        () if begins_with(&["what", "how"]) && words.iter().any(|word| word == "would") => {
+            Mood::Consideration
+        }
+        () if begins_with(&QUESTION_WORDS) || begins_with(&["do"]) && asks(&["i", "we", "you"]) => {
+            Mood::Question
+        }
+        () if asks(&["i", "we"]) || sentence.text().ends_with('?') && !asks(&["you"]) => {
+            Mood::Consideration
+        }
         () => Mood::Order,
     }
 }
@@ -139,31 +200,51 @@ fn exact_meaning(memory: &Memory, items: &[Item], mood: Mood) -> Option<Meaning>
     let filled = |text: &String| fill(text, &things);
     let command = |text: &String| {
         let words = filled(text)?;
-        Some(command(&if mood == Mood::Order { words } else { as_preview(words) }))
+        Some(command(&if mood == Mood::Order {
+            words
+        } else {
+            as_preview(words)
+        }))
     };
     if let Some(run) = &entry.run {
         return command(run).map(Meaning::Command);
     }
     if let Some(text) = &entry.say {
-        return Some(Meaning::Unclear(Clarification { text: filled(text)?, choices: Vec::new() }));
+        return Some(Meaning::Unclear(Clarification {
+            text: filled(text)?,
+            choices: Vec::new(),
+        }));
     }
     let choices = entry.choose.iter().filter_map(command).collect();
-    Some(Meaning::Unclear(Clarification { text: entry.text.clone(), choices }))
+    Some(Meaning::Unclear(Clarification {
+        text: entry.text.clone(),
+        choices,
+    }))
 }
 
-/// Answers with the best guess if that changes nothing, and offers the others below. Otherwise, offers all of them.
+/// Answers with the best guess if that changes nothing, and offers the others below. Otherwise,
+/// offers all of them.
 fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
-    let Some((first, rest)) = guesses.split_first() else { return Interpretation::of(Meaning::NotUnderstood, focus) };
+    let Some((first, rest)) = guesses.split_first() else {
+        return Interpretation::of(Meaning::NotUnderstood, focus);
+    };
     if let GuessedMeaning::Command(best) = &first.meaning
         && (mood != Mood::Order || CLEAR_SIMILARITY <= first.similarity)
         && !requests_change(best)
     {
-        let close = rest.iter().take(CHOICES_MAX - 1).filter(|other| first.similarity <= other.similarity * 3 / 2);
+        let close = rest
+            .iter()
+            .take(CHOICES_MAX - 1)
+            .filter(|other| first.similarity <= other.similarity * 3 / 2);
         let others = close.filter_map(|other| match &other.meaning {
             GuessedMeaning::Command(other) => Some(command(other)),
             GuessedMeaning::Explanation(_) => None,
         });
-        return Interpretation { meaning: Meaning::Command(command(best)), others: others.collect(), focus };
+        return Interpretation {
+            meaning: Meaning::Command(command(best)),
+            others: others.collect(),
+            focus,
+        };
     }
     let (mut text, mut choices) = (String::new(), Vec::new());
     for guess in guesses.iter().take(CHOICES_MAX) {
@@ -173,27 +254,56 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
             GuessedMeaning::Explanation(_) => {}
         }
     }
-    text += if choices.is_empty() { "" } else { "Did you mean one of these?" };
-    Interpretation::of(Meaning::Unclear(Clarification { text: text.trim_end().to_owned(), choices }), focus)
+    text += if choices.is_empty() {
+        ""
+    } else {
+        "Did you mean one of these?"
+    };
+    Interpretation::of(
+        Meaning::Unclear(Clarification {
+            text: text.trim_end().to_owned(),
+            choices,
+        }),
+        focus,
+    )
 }
 
 /// Returns what "it" means in the next sentence.
 fn focus(items: &[Item], before: &Focus) -> Focus {
-    let mut focus = Focus { change: before.change, ..Focus::default() };
+    let mut focus = Focus {
+        change: before.change,
+        ..Focus::default()
+    };
     for item in items {
         match item {
-            Item::Thing(Thing { kind: Kind::Topic, text }) => focus.topic = Some(text.clone()),
-            Item::Thing(Thing { kind: Kind::Partition, text }) => {
+            Item::Thing(Thing {
+                kind: Kind::Topic,
+                text,
+            }) => focus.topic = Some(text.clone()),
+            Item::Thing(Thing {
+                kind: Kind::Partition,
+                text,
+            }) => {
                 focus.topic = text.rsplit_once('-').map(|(topic, _)| topic.to_owned());
             }
-            Item::Thing(Thing { kind: Kind::Broker, text }) => focus.broker = text.parse().ok(),
+            Item::Thing(Thing {
+                kind: Kind::Broker,
+                text,
+            }) => focus.broker = text.parse().ok(),
             _ => {}
         }
     }
-    if focus.topic.is_none() && focus.broker.is_none() { before.clone() } else { focus }
+    if focus.topic.is_none() && focus.broker.is_none() {
+        before.clone()
+    } else {
+        focus
+    }
 }
 
-/// Returns each known sentence with its command, both with slots such as `{topic}`. A sentence without a command offers choices.
+/// Returns each known sentence with its command, both with slots such as `{topic}`. A sentence
+/// without a command offers choices.
 pub fn known_sentences() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
-    memory().sentences().map(|(entry, sentence)| (sentence, entry.run.as_deref()))
+    memory()
+        .sentences()
+        .map(|(entry, sentence)| (sentence, entry.run.as_deref()))
 }

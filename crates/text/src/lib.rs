@@ -1,4 +1,5 @@
-//! The words of Tanist: [`render`] writes them, and [`chat`] understands those of operators. Both are pure.
+//! The words of Tanist: [`render`] writes them, and [`chat`] understands those of operators. Both
+//! are pure.
 
 pub mod actions;
 pub mod chat;

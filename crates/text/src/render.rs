@@ -1,6 +1,8 @@
-//! Turns answers and records into text for people: first the result, then the reasons, then the numbers.
+//! Turns answers and records into text for people: first the result, then the reasons, then the
+//! numbers.
 //!
-//! Names that come from users of the Kafka cluster, such as topics and racks, are escaped before they reach a terminal.
+//! Names that come from users of the Kafka cluster, such as topics and racks, are escaped before
+//! they reach a terminal.
 
 mod acls;
 mod advice;
@@ -49,11 +51,13 @@ pub use changes::{RefusalParts, change_facts, refusal_parts};
 pub use demotions::demotion_text;
 pub use doctor::{checkup, checkup_verdict};
 pub use events::{event_rows, past_partition};
-pub use formatting::{bytes_text as bytes, count_text, duration_text as duration, escape, time_text};
+pub use formatting::{
+    bytes_text as bytes, count_text, duration_text as duration, escape, time_text,
+};
 pub use impact::{add_leadership, impact_text, leadership_text};
 pub use incident::{
-    IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown, incident_story, kafka_alone_text,
-    outage_text, record_texts, response_text, totals,
+    IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,
+    incident_story, kafka_alone_text, outage_text, record_texts, response_text, totals,
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
 pub use plans::{plan_without_actions, step_text};
@@ -89,7 +93,10 @@ pub enum Colour {
 impl Style {
     /// Returns the style for files and pipes.
     pub fn plain(width: u16) -> Self {
-        Self { width, colour: Colour::Plain }
+        Self {
+            width,
+            colour: Colour::Plain,
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! A text for people, in which each action stays a value.
 //!
-//! A terminal shows an action as its command, the web page as a link or a button, JSON as fields, and an assistant gets the
-//! name of a tool. None of them searches the words for commands. So a new wording cannot remove a button, and a name from Kafka
-//! cannot become one.
+//! A terminal shows an action as its command, the web page as a link or a button, JSON as fields,
+//! and an assistant gets the name of a tool. None of them searches the words for commands. So a new
+//! wording cannot remove a button, and a name from Kafka cannot become one.
 
 use std::cell::RefCell;
 use std::fmt::{self, Display};
@@ -10,7 +10,8 @@ use std::ops::{Add, AddAssign};
 
 use tanist_model::action::{Action, PlacedAction};
 
-/// Words and actions. It has no `Display`, because `format!` would drop the actions: use [`text!`](crate::text).
+/// Words and actions. It has no `Display`, because `format!` would drop the actions: use
+/// [`text!`](crate::text).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Text {
     /// No part is empty, and words never follow words.
@@ -63,7 +64,9 @@ impl Part {
 
 impl Text {
     pub fn action(action: Action) -> Self {
-        Self { parts: vec![Part::Action(Box::new(action))] }
+        Self {
+            parts: vec![Part::Action(Box::new(action))],
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -78,7 +81,8 @@ impl Text {
     pub fn unquoted_parts(&self) -> Vec<Part> {
         let mut parts = self.parts.clone();
         for start in 0..parts.len() {
-            if let Some([Part::Words(before), Part::Action(_), Part::Words(after), ..]) = parts.get_mut(start..)
+            if let Some([Part::Words(before), Part::Action(_), Part::Words(after), ..]) =
+                parts.get_mut(start..)
                 && before.ends_with('`')
                 && after.starts_with('`')
             {
@@ -102,7 +106,10 @@ impl Text {
     }
 
     pub fn push(&mut self, more: &(impl ToText + ?Sized)) {
-        more.to_text().parts.into_iter().for_each(|part| self.push_part(part));
+        more.to_text()
+            .parts
+            .into_iter()
+            .for_each(|part| self.push_part(part));
     }
 
     pub fn push_part(&mut self, part: Part) {
@@ -125,7 +132,12 @@ impl Text {
     /// Changes the words before the first action.
     pub fn map_start(&self, change: impl FnOnce(&str) -> String) -> Self {
         match self.parts.as_slice() {
-            [Part::Words(first), rest @ ..] => change(first).to_text() + &Self { parts: rest.to_vec() },
+            [Part::Words(first), rest @ ..] => {
+                change(first).to_text()
+                    + &Self {
+                        parts: rest.to_vec(),
+                    }
+            }
             _ => self.clone(),
         }
     }
@@ -133,7 +145,11 @@ impl Text {
     /// Changes the words after the last action.
     pub fn map_end(&self, change: impl FnOnce(&str) -> String) -> Self {
         match self.parts.as_slice() {
-            [rest @ .., Part::Words(last)] => Self { parts: rest.to_vec() } + &change(last),
+            [rest @ .., Part::Words(last)] => {
+                Self {
+                    parts: rest.to_vec(),
+                } + &change(last)
+            }
             _ => self.clone(),
         }
     }
@@ -141,22 +157,39 @@ impl Text {
     /// Splits the text at the first of these separators, but never within an action.
     pub fn split_once(&self, separators: &[&str]) -> Option<(Self, Self)> {
         self.parts.iter().enumerate().find_map(|(index, part)| {
-            let Part::Words(words) = part else { return None };
-            let splits = separators.iter().filter_map(|separator| words.split_once(separator));
+            let Part::Words(words) = part else {
+                return None;
+            };
+            let splits = separators
+                .iter()
+                .filter_map(|separator| words.split_once(separator));
             let (before, after) = splits.min_by_key(|(before, _)| before.len())?;
             let (first, rest) = (self.parts.get(..index)?, self.parts.get(index + 1..)?);
-            Some((Self { parts: first.to_vec() } + before, after.to_text() + &Self { parts: rest.to_vec() }))
+            Some((
+                Self {
+                    parts: first.to_vec(),
+                } + before,
+                after.to_text()
+                    + &Self {
+                        parts: rest.to_vec(),
+                    },
+            ))
         })
     }
 
-    /// Returns lines in the form that records and JSON have: plain strings, and the actions beside them.
+    /// Returns lines in the form that records and JSON have: plain strings, and the actions beside
+    /// them.
     pub fn to_lines(texts: &[Self]) -> (Vec<String>, Vec<PlacedAction>) {
         let mut actions = Vec::new();
         for (line, text) in texts.iter().enumerate() {
             let mut offset = 0;
             for part in &text.parts {
                 if let Part::Action(action) = part {
-                    actions.push(PlacedAction { line, offset, action: Action::clone(action) });
+                    actions.push(PlacedAction {
+                        line,
+                        offset,
+                        action: Action::clone(action),
+                    });
                 }
                 offset += part.plain().len();
             }
@@ -164,11 +197,17 @@ impl Text {
         (texts.iter().map(Self::plain).collect(), actions)
     }
 
-    /// The opposite of [`Self::to_lines`]. Leaves out an action whose command is not where it should be.
-    pub fn from_lines<'a>(lines: impl IntoIterator<Item = &'a String>, actions: &[PlacedAction]) -> Vec<Self> {
+    /// The opposite of [`Self::to_lines`]. Leaves out an action whose command is not where it
+    /// should be.
+    pub fn from_lines<'a>(
+        lines: impl IntoIterator<Item = &'a String>,
+        actions: &[PlacedAction],
+    ) -> Vec<Self> {
         let read = |(number, line): (usize, &String)| {
             let (mut text, mut done) = (Self::default(), 0);
-            for PlacedAction { offset, action, .. } in actions.iter().filter(|placed| placed.line == number) {
+            for PlacedAction { offset, action, .. } in
+                actions.iter().filter(|placed| placed.line == number)
+            {
                 if let (Some(before), Some(rest)) = (line.get(done..*offset), line.get(*offset..))
                     && rest.starts_with(&action.command)
                 {
@@ -215,8 +254,8 @@ impl<T: ToText> FromIterator<T> for Text {
     }
 }
 
-/// Collects what [`text!`](crate::text) writes. Rust's formatting goes through a template from left to right. It writes the
-/// words here, and each argument adds itself when it is its turn.
+/// Collects what [`text!`](crate::text) writes. Rust's formatting goes through a template from left
+/// to right. It writes the words here, and each argument adds itself when it is its turn.
 #[doc(hidden)]
 #[derive(Default)]
 pub struct TextWriter(RefCell<Text>);
@@ -252,14 +291,28 @@ mod tests {
     fn only_arguments_are_actions_whatever_the_words_say() {
         let name = "x: tanist resume. {}";
         let text = text!("No group {name} ({}): see `{}`.", name, actions::status());
-        assert_eq!(text.plain(), "No group x: tanist resume. {} (x: tanist resume. {}): see `tanist status`.");
-        assert_eq!(text.actions().map(|action| action.command.as_str()).collect::<Vec<_>>(), ["tanist status"]);
-        assert_eq!(text.unquoted_parts().last(), Some(&Part::Words(".".to_owned())));
+        assert_eq!(
+            text.plain(),
+            "No group x: tanist resume. {} (x: tanist resume. {}): see `tanist status`."
+        );
+        assert_eq!(
+            text.actions()
+                .map(|action| action.command.as_str())
+                .collect::<Vec<_>>(),
+            ["tanist status"]
+        );
+        assert_eq!(
+            text.unquoted_parts().last(),
+            Some(&Part::Words(".".to_owned()))
+        );
     }
 
     #[test]
     fn actions_survive_as_plain_lines() {
-        let texts = [text!("no action"), text!("Prüfe: {}; {}.", actions::status(), actions::resume())];
+        let texts = [
+            text!("no action"),
+            text!("Prüfe: {}; {}.", actions::status(), actions::resume()),
+        ];
         let (mut lines, placed) = Text::to_lines(&texts);
         assert_eq!(Text::from_lines(&lines, &placed), texts);
         lines[1] = "ü".repeat(40);

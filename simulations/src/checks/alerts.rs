@@ -16,15 +16,22 @@ const UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(60);
 /// An alert that begins again so soon should not have ended.
 const REPEATED_WITHIN: Duration = Duration::from_secs(5);
 
-/// A node that is cut off sends alerts by itself, with what it knew last, because a repeated alert is better than a missing
-/// one. After this time with a healthy trio, only the leader sends.
+/// A node that is cut off sends alerts by itself, with what it knew last, because a repeated alert
+/// is better than a missing one. After this time with a healthy trio, only the leader sends.
 const ONE_SENDER_AFTER: Duration = Duration::from_secs(5);
 
 /// How long alerts may stay when everything is healthy again.
 const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
 
 /// Alerts of these kinds do not depend on the health of the cluster.
-const INDEPENDENT_ALERTS: [&str; 6] = ["paused", "audit-log", "no-copy-to-spare", "lost-replicas", "rights", "chg-"];
+const INDEPENDENT_ALERTS: [&str; 6] = [
+    "paused",
+    "audit-log",
+    "no-copy-to-spare",
+    "lost-replicas",
+    "rights",
+    "chg-",
+];
 
 #[derive(Debug, Default)]
 pub(super) struct AlertChecks {
@@ -40,27 +47,42 @@ impl Checks {
         self.check_pages(scene)?;
         self.check_alert_ends(scene)?;
         if !scene.trio_healthy_for(ONE_SENDER_AFTER) || self.repeats_for_new_fault(scene) {
-            self.alerts.excused_repetition.clone_from(&scene.inbox.repeated);
+            self.alerts
+                .excused_repetition
+                .clone_from(&scene.inbox.repeated);
         }
         if scene.inbox.repeated == self.alerts.excused_repetition {
             return Ok(());
         }
         let repeated = scene.inbox.repeated.as_ref();
-        let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else { return Ok(()) };
-        scene.fail("L8", None, format!("alert {key} began again after {after:?}"))
+        let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else {
+            return Ok(());
+        };
+        scene.fail(
+            "L8",
+            None,
+            format!("alert {key} began again after {after:?}"),
+        )
     }
 
-    /// Returns whether the repeated alert is a page about a broker that has just failed anew, which can need an approval at once.
+    /// Returns whether the repeated alert is a page about a broker that has just failed anew, which
+    /// can need an approval at once.
     fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
-        let Some((key, _)) = &scene.inbox.repeated else { return false };
-        let page = scene.inbox.active().find(|alert| alert.key == *key && alert.level == AlertLevel::Page);
-        let Some((broker, _)) = page.and_then(|page| self.incident_faults.get(&page.incident?)) else { return false };
+        let Some((key, _)) = &scene.inbox.repeated else {
+            return false;
+        };
+        let page = scene
+            .inbox
+            .active()
+            .find(|alert| alert.key == *key && alert.level == AlertLevel::Page);
+        let Some((broker, _)) = page.and_then(|page| self.incident_faults.get(&page.incident?))
+        else {
+            return false;
+        };
 
-        scene
-            .fault_history
-            .of_brokers
-            .iter()
-            .any(|fault| fault.broker == *broker && scene.now.since(fault.began_at) < REPEATED_WITHIN)
+        scene.fault_history.of_brokers.iter().any(|fault| {
+            fault.broker == *broker && scene.now.since(fault.began_at) < REPEATED_WITHIN
+        })
     }
 
     /// Checks that somebody is paged while partitions do not work.
@@ -69,13 +91,25 @@ impl Checks {
         let (alerts, maintenance) = (&mut self.alerts, &self.maintenance);
         let (mut offline, mut under_min_isr) = (BTreeMap::new(), BTreeMap::new());
         for id in truth.partitions() {
-            let is_planned = || truth.replicas(id).unwrap_or_default().iter().any(|id| maintenance.contains_key(id));
+            let is_planned = || {
+                truth
+                    .replicas(id)
+                    .unwrap_or_default()
+                    .iter()
+                    .any(|id| maintenance.contains_key(id))
+            };
             if truth.leader(id).is_none() && !is_planned() {
                 offline.insert(id, alerts.offline_since.get(&id).copied().unwrap_or(now));
             }
-            let has_too_few = truth.isr(id).zip(truth.min_isr(id)).is_some_and(|(isr, min)| isr.len() < min);
+            let has_too_few = truth
+                .isr(id)
+                .zip(truth.min_isr(id))
+                .is_some_and(|(isr, min)| isr.len() < min);
             if has_too_few && !is_planned() {
-                under_min_isr.insert(id, alerts.under_min_isr_since.get(&id).copied().unwrap_or(now));
+                under_min_isr.insert(
+                    id,
+                    alerts.under_min_isr_since.get(&id).copied().unwrap_or(now),
+                );
             }
         }
         (alerts.offline_since, alerts.under_min_isr_since) = (offline, under_min_isr);
@@ -85,21 +119,41 @@ impl Checks {
         self.count_check("L7");
         // A node must have run for as long to know about it.
         let trio_since = scene.fault_history.trio_changed_at;
-        let is_late = |since: &Timestamp, most: Duration| most < now.since((*since).max(trio_since));
+        let is_late =
+            |since: &Timestamp, most: Duration| most < now.since((*since).max(trio_since));
         let alerts = &self.alerts;
-        let late = alerts.offline_since.iter().find(|(_, since)| is_late(since, OFFLINE_MAX));
-        let late =
-            late.or_else(|| alerts.under_min_isr_since.iter().find(|(_, since)| is_late(since, UNDER_MIN_ISR_MAX)));
+        let late = alerts
+            .offline_since
+            .iter()
+            .find(|(_, since)| is_late(since, OFFLINE_MAX));
+        let late = late.or_else(|| {
+            alerts
+                .under_min_isr_since
+                .iter()
+                .find(|(_, since)| is_late(since, UNDER_MIN_ISR_MAX))
+        });
         let can_page = scene.machines.values().any(super::Machine::is_healthy);
-        let is_paged = scene.inbox.active().any(|alert| alert.level == AlertLevel::Page);
-        let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else { return Ok(()) };
-        let what = format!("{partition} has not worked for {:?}, and no alert has the level page", now.since(*since));
+        let is_paged = scene
+            .inbox
+            .active()
+            .any(|alert| alert.level == AlertLevel::Page);
+        let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else {
+            return Ok(());
+        };
+        let what = format!(
+            "{partition} has not worked for {:?}, and no alert has the level page",
+            now.since(*since)
+        );
         scene.fail("L7", None, what)
     }
 
     /// Checks that alerts end after everything has recovered.
     fn check_alert_ends(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
-        let is_left = |key: &str| !INDEPENDENT_ALERTS.iter().any(|independent| key.starts_with(independent));
+        let is_left = |key: &str| {
+            !INDEPENDENT_ALERTS
+                .iter()
+                .any(|independent| key.starts_with(independent))
+        };
         let Some(left) = scene.inbox.active().find(|alert| is_left(&alert.key)) else {
             self.alerts.healthy_since = None;
             return Ok(());
@@ -113,7 +167,14 @@ impl Checks {
         if scene.now.since(since) <= ALERT_LEFT_MAX {
             return Ok(());
         }
-        scene.fail("L8", None, format!("alert {} stays although everything is healthy: {}", left.key, left.title))
+        scene.fail(
+            "L8",
+            None,
+            format!(
+                "alert {} stays although everything is healthy: {}",
+                left.key, left.title
+            ),
+        )
     }
 
     /// Returns whether there is no fault, all replicas are in sync and no incident is open.
@@ -122,9 +183,16 @@ impl Checks {
         let mut partitions = truth.partitions();
         scene.fault_history.all_quiet_for(scene.now, Duration::ZERO)
             && scene.trio_healthy_for(Duration::ZERO)
-            && scene.machines.keys().filter_map(|id| scene.state_of(*id)).all(|state| state.incidents.is_empty())
+            && scene
+                .machines
+                .keys()
+                .filter_map(|id| scene.state_of(*id))
+                .all(|state| state.incidents.is_empty())
             && partitions.all(|id| {
-                truth.isr(id).zip(truth.replicas(id)).is_some_and(|(isr, replicas)| isr.len() == replicas.len())
+                truth
+                    .isr(id)
+                    .zip(truth.replicas(id))
+                    .is_some_and(|(isr, replicas)| isr.len() == replicas.len())
             })
     }
 }

@@ -1,5 +1,5 @@
-//! Checks the audit log: records follow each other without gaps, log time never goes back, and a new leader forgets
-//! nothing.
+//! Checks the audit log: records follow each other without gaps, log time never goes back, and a
+//! new leader forgets nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +40,8 @@ impl Checks {
         self.check_gray_finding(scene, &kept.record)?;
         self.track_record(&kept.record);
         if kept.record.body == Body::LeaderElected {
-            // Check a new leader before it decides anything: it must know what its predecessors left.
+            // Check a new leader before it decides anything: it must know what its predecessors
+            // left.
             self.check_replicated_state(scene, &scene.node_ids())?;
         }
         match &kept.record.body {
@@ -73,15 +74,23 @@ impl Checks {
         if before.extend(&kept.bytes) == kept.head {
             return Ok(());
         }
-        let what = format!("record {} does not follow the one before it", kept.head.index);
+        let what = format!(
+            "record {} does not follow the one before it",
+            kept.head.index
+        );
         scene.fail("14", Some(kept.record.written_by), what)
     }
 
-    /// Checks that log time never goes back and never runs ahead of the simulated time, whatever the wall clocks show.
+    /// Checks that log time never goes back and never runs ahead of the simulated time, whatever
+    /// the wall clocks show.
     fn check_log_time(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
         self.count_check("12");
         let (began, first) = *self.log_started.get_or_insert((scene.now, record.at));
-        let passed = scene.now.since(began).saturating_mul(CLOCK_RATE_MAX_PERMILLE) / 1000;
+        let passed = scene
+            .now
+            .since(began)
+            .saturating_mul(CLOCK_RATE_MAX_PERMILLE)
+            / 1000;
         let elapsed = record.at.since(first);
         if passed.saturating_add(LOG_TIME_AHEAD_MAX) < elapsed {
             let what = format!("log time advanced by {elapsed:?} in {passed:?}");
@@ -105,23 +114,39 @@ impl Checks {
             Body::Paused { .. } => self.paused = Some(record.at),
             Body::Resumed { .. } => self.paused = None,
             Body::MaintenanceBegan { brokers, lasts, .. } => {
-                self.maintenance.extend(brokers.iter().map(|broker| (*broker, (record.at, record.at.plus(*lasts)))));
+                self.maintenance.extend(
+                    brokers
+                        .iter()
+                        .map(|broker| (*broker, (record.at, record.at.plus(*lasts)))),
+                );
             }
-            Body::MaintenanceEnded { brokers, .. } => self.maintenance.retain(|broker, _| !brokers.contains(broker)),
-            Body::BrokerChanged { transition: Transition::Cleared(_), .. } => {
-                self.allow_failback_after_proof(record.incident)
-            }
+            Body::MaintenanceEnded { brokers, .. } => self
+                .maintenance
+                .retain(|broker, _| !brokers.contains(broker)),
+            Body::BrokerChanged {
+                transition: Transition::Cleared(_),
+                ..
+            } => self.allow_failback_after_proof(record.incident),
             Body::IncidentClosed { resolution } => {
                 if *resolution == Resolution::FailedBack {
-                    let broker =
-                        record.incident.and_then(|id| self.incident_faults.get(&id)).map(|(broker, _)| *broker);
-                    self.cool_downs.retain(|cooling, _| Some(*cooling) != broker);
+                    let broker = record
+                        .incident
+                        .and_then(|id| self.incident_faults.get(&id))
+                        .map(|(broker, _)| *broker);
+                    self.cool_downs
+                        .retain(|cooling, _| Some(*cooling) != broker);
                 }
-                self.pending_undos.retain(|_, (incident, _)| Some(*incident) != record.incident)
+                self.pending_undos
+                    .retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
-                let (DecidedAction::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
-                    (&decision.verdict, &decision.plan, record.incident)
+                let (
+                    DecidedAction::Act {
+                        cool_down_until, ..
+                    },
+                    Some(plan),
+                    Some(incident_id),
+                ) = (&decision.verdict, &decision.plan, record.incident)
                 else {
                     return;
                 };
@@ -129,14 +154,22 @@ impl Checks {
                     return;
                 }
                 for (broker, _) in plan.failed_brokers() {
-                    let newest = self.incident_faults.iter().rfind(|(_, (failed, _))| *failed == broker);
+                    let newest = self
+                        .incident_faults
+                        .iter()
+                        .rfind(|(_, (failed, _))| *failed == broker);
                     let incident_id = newest.map_or(incident_id, |(id, _)| *id);
                     self.cool_downs.insert(broker, *cool_down_until);
-                    for order in plan.undo.iter().filter(|order| order.replicas.contains(&broker)) {
+                    for order in plan
+                        .undo
+                        .iter()
+                        .filter(|order| order.replicas.contains(&broker))
+                    {
                         for id in order.partitions.iter() {
                             let fresh = || (incident_id, order.replicas.clone());
                             let known = self.pending_undos.entry(id).or_insert_with(fresh);
-                            // Somebody has moved the partition to other brokers since its last failover.
+                            // Somebody has moved the partition to other brokers since its last
+                            // failover.
                             if !has_same_brokers(&known.1, &order.replicas) {
                                 *known = fresh();
                             }
@@ -149,37 +182,70 @@ impl Checks {
     }
 
     /// Checks the outcome of a plan: every step has a result, and a finished plan was verified.
-    fn on_outcome(&mut self, scene: Scene<'_>, record: &Record, outcome: &Outcome) -> Result<(), Violation> {
+    fn on_outcome(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        outcome: &Outcome,
+    ) -> Result<(), Violation> {
         self.count_check("14");
         let node = Some(record.written_by);
         self.open_intents.remove(&outcome.plan);
         let Some((incident, plan)) = self.plans.get(&outcome.plan).cloned() else {
-            return scene.fail("14", node, format!("{} has an outcome but no intent", outcome.plan.short()));
+            return scene.fail(
+                "14",
+                node,
+                format!("{} has an outcome but no intent", outcome.plan.short()),
+            );
         };
-        let reported_steps: BTreeSet<u16> = outcome.steps.iter().map(|result| result.step).collect();
-        if plan.steps.iter().any(|step| !reported_steps.contains(&step.number)) {
-            scene.fail("14", node, format!("the outcome of {} lacks the result of a step", outcome.plan.short()))?;
-        }
-        // A leader that takes over another leader's plan reads the state back first and has no timeline.
-        let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
-        let verified = outcome
-            .timeline
+        let reported_steps: BTreeSet<u16> =
+            outcome.steps.iter().map(|result| result.step).collect();
+        if plan
+            .steps
             .iter()
-            .any(|mark| matches!(mark.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
+            .any(|step| !reported_steps.contains(&step.number))
+        {
+            scene.fail(
+                "14",
+                node,
+                format!(
+                    "the outcome of {} lacks the result of a step",
+                    outcome.plan.short()
+                ),
+            )?;
+        }
+        // A leader that takes over another leader's plan reads the state back first and has no
+        // timeline.
+        let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
+        let verified = outcome.timeline.iter().any(|mark| {
+            matches!(
+                mark.stage,
+                FailoverStage::Verified | FailoverStage::VerifiedByOne
+            )
+        });
         // Kafka's metadata does not show what `isolate.command` has done.
-        if own && outcome.status == OutcomeStatus::Done && !verified && plan.isolated_broker().is_none() {
-            let what = format!("{} is recorded as done but was not verified", outcome.plan.short());
+        if own
+            && outcome.status == OutcomeStatus::Done
+            && !verified
+            && plan.isolated_broker().is_none()
+        {
+            let what = format!(
+                "{} is recorded as done but was not verified",
+                outcome.plan.short()
+            );
             scene.fail("14", node, what)?;
         }
         if let Origin::Change { change, .. } = &plan.origin
             && let Some(change) = self.changes.get(change)
             && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
         {
-            self.pending_undos.retain(|id, _| !change.reduced.contains(id));
+            self.pending_undos
+                .retain(|id, _| !change.reduced.contains(id));
         }
         let gives_back = match &plan.origin {
             Origin::Failback { .. } => true,
-            // Tanist's own undo cancels a removal, or takes a failback back. The original order is still to be restored.
+            // Tanist's own undo cancels a removal, or takes a failback back. The original order is
+            // still to be restored.
             Origin::Undo { by, .. } => *by != Actor::Tanist,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
@@ -187,18 +253,28 @@ impl Checks {
             if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan.origin, id)?;
             }
-            if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
+            if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+            {
                 self.pending_undos.remove(&id);
             }
         }
         Ok(())
     }
 
-    /// Checks that these nodes still know open plans, cool-downs and original replica orders. Nodes that lack records
-    /// are skipped.
-    pub(super) fn check_replicated_state(&mut self, scene: Scene<'_>, nodes: &[NodeId]) -> Result<(), Violation> {
+    /// Checks that these nodes still know open plans, cool-downs and original replica orders. Nodes
+    /// that lack records are skipped.
+    pub(super) fn check_replicated_state(
+        &mut self,
+        scene: Scene<'_>,
+        nodes: &[NodeId],
+    ) -> Result<(), Violation> {
         for id in scene.machines.keys().filter(|id| nodes.contains(id)) {
-            let Some(state) = scene.state_of(*id).filter(|state| Some(state.head) == self.head) else { continue };
+            let Some(state) = scene
+                .state_of(*id)
+                .filter(|state| Some(state.head) == self.head)
+            else {
+                continue;
+            };
             self.count_check("10");
             if let Some(what) = self.missing_state(state) {
                 return scene.fail("10", Some(*id), what);
@@ -208,33 +284,43 @@ impl Checks {
     }
 
     fn missing_state(&self, state: &State) -> Option<String> {
-        let lost = self.open_intents.keys().find(|digest| !state.intents.contains_key(digest));
+        let lost = self
+            .open_intents
+            .keys()
+            .find(|digest| !state.intents.contains_key(digest));
         if let Some(digest) = lost {
             return Some(format!("the intent {} is forgotten", digest.short()));
         }
         let runs = |(_, until): &(&BrokerId, &LogTime)| state.last_record_at < **until;
-        let missing = self
-            .cool_downs
-            .iter()
-            .filter(runs)
-            .find(|(broker, _)| state.brokers.get(broker).is_none_or(|record| record.cool_down.is_none()));
+        let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| {
+            state
+                .brokers
+                .get(broker)
+                .is_none_or(|record| record.cool_down.is_none())
+        });
         if let Some((broker, _)) = missing {
             return Some(format!("the cool-down of {broker} is forgotten"));
         }
-        let forgotten = self.pending_undos.keys().find(|id| !state.original_orders.contains_key(id));
+        let forgotten = self
+            .pending_undos
+            .keys()
+            .find(|id| !state.original_orders.contains_key(id));
         forgotten.map(|id| format!("the original replica order of {id} is forgotten"))
     }
 
     pub(super) fn note_decider(&mut self, kept: &CommittedRecord) {
         if let Body::Decided(decision) = &kept.record.body
-            && let (DecidedAction::Act { .. }, Some(digest)) = (&decision.verdict, decision.plan_digest)
+            && let (DecidedAction::Act { .. }, Some(digest)) =
+                (&decision.verdict, decision.plan_digest)
         {
-            self.decided_by.insert(digest, (kept.record.written_by, kept.record.term));
+            self.decided_by
+                .insert(digest, (kept.record.written_by, kept.record.term));
         }
     }
 }
 
-/// Returns the partitions that were changed according to the outcome, each with the expected state of its last step.
+/// Returns the partitions that were changed according to the outcome, each with the expected state
+/// of its last step.
 fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, ExpectedState> {
     let mut done = BTreeMap::new();
     for result in &outcome.steps {

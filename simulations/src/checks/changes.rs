@@ -1,5 +1,5 @@
-//! Checks requested changes: each one ends, leaves no throttle, and takes away only the replicas that somebody wanted to
-//! remove.
+//! Checks requested changes: each one ends, leaves no throttle, and takes away only the replicas
+//! that somebody wanted to remove.
 
 use std::collections::BTreeSet;
 
@@ -23,34 +23,61 @@ pub(super) struct RequestedChange {
     request: ChangeRequest,
     pub(super) approvals_needed: u8,
     pub(super) approvals: BTreeSet<Person>,
-    /// The partitions that get fewer replicas. Their replicas from before a failover must not return.
+    /// The partitions that get fewer replicas. Their replicas from before a failover must not
+    /// return.
     pub(super) reduced: BTreeSet<PartitionId>,
-    /// The partitions that get other brokers. The same holds for them once the change is done, unless these are the brokers
-    /// from before the failover.
+    /// The partitions that get other brokers. The same holds for them once the change is done,
+    /// unless these are the brokers from before the failover.
     moved: Vec<ReplicaChange>,
 }
 
 impl Checks {
     pub(super) fn note_change(&mut self, kept: &CommittedRecord, change: &ChangeRecord) {
         match (change, kept.record.incident) {
-            (ChangeRecord::Requested { plan, approvals_needed, .. }, _) => {
+            (
+                ChangeRecord::Requested {
+                    plan,
+                    approvals_needed,
+                    ..
+                },
+                _,
+            ) => {
                 let (request, approvals_needed) = (plan.request.clone(), *approvals_needed);
-                let reduced = plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len());
+                let reduced = plan
+                    .replica_changes()
+                    .filter(|moved| moved.to.len() < moved.from.len());
                 let reduced = reduced.map(|moved| moved.partition).collect();
-                let moved = plan.replica_changes().filter(|moved| !has_same_brokers(&moved.from, &moved.to));
+                let moved = plan
+                    .replica_changes()
+                    .filter(|moved| !has_same_brokers(&moved.from, &moved.to));
                 let moved = moved.cloned().collect();
-                let change = RequestedChange { request, approvals_needed, approvals: BTreeSet::new(), reduced, moved };
-                self.changes.insert(ChangeId(IncidentId(kept.head.index.0)), change);
+                let change = RequestedChange {
+                    request,
+                    approvals_needed,
+                    approvals: BTreeSet::new(),
+                    reduced,
+                    moved,
+                };
+                self.changes
+                    .insert(ChangeId(IncidentId(kept.head.index.0)), change);
             }
             (ChangeRecord::Approved { by, .. }, Some(id)) => {
                 if let Some(change) = self.changes.get_mut(&ChangeId(id)) {
                     change.approvals.insert(by.clone());
                 }
             }
-            (ChangeRecord::StatusChanged { status: ChangeStatus::Done, .. }, Some(id)) => {
+            (
+                ChangeRecord::StatusChanged {
+                    status: ChangeStatus::Done,
+                    ..
+                },
+                Some(id),
+            ) => {
                 if let Some(change) = self.changes.get(&ChangeId(id)) {
                     self.pending_undos.retain(|id, (_, before)| {
-                        change.moved.iter().all(|moved| moved.partition != *id || has_same_brokers(before, &moved.to))
+                        change.moved.iter().all(|moved| {
+                            moved.partition != *id || has_same_brokers(before, &moved.to)
+                        })
                     });
                 }
             }
@@ -58,8 +85,8 @@ impl Checks {
         }
     }
 
-    /// Checks that partitions keep as many replicas as before unless somebody asked for fewer, and that they do not lose
-    /// the last replica that works.
+    /// Checks that partitions keep as many replicas as before unless somebody asked for fewer, and
+    /// that they do not lose the last replica that works.
     pub(super) fn check_replicas_kept(
         &mut self,
         scene: Scene<'_>,
@@ -72,10 +99,16 @@ impl Checks {
             ChangeStep::Reassign { partitions } if !self.may_remove_replicas(&sent.permit.plan) => {
                 let is_shorter = |change: &&ReplicaChange| change.to.len() < change.from.len();
                 let lost = partitions.iter().find(is_shorter);
-                lost.map(|change| format!("removes a replica of {} without a request for that", change.partition))
+                lost.map(|change| {
+                    format!(
+                        "removes a replica of {} without a request for that",
+                        change.partition
+                    )
+                })
             }
             ChangeStep::CancelReassignments { .. } => {
-                let lost = cancelled_partitions(sent.request).find(|id| loses_last_replica(scene, node, *id));
+                let lost = cancelled_partitions(sent.request)
+                    .find(|id| loses_last_replica(scene, node, *id));
                 lost.map(|id| format!("removes the only replica of {id} that works"))
             }
             _ => None,
@@ -91,40 +124,65 @@ impl Checks {
     pub(super) fn check_removed_replicas(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
         let removed = truth.removed_replicas();
-        let new = removed.get(self.removed_replicas_checked..).unwrap_or_default();
+        let new = removed
+            .get(self.removed_replicas_checked..)
+            .unwrap_or_default();
         self.removed_replicas_checked = removed.len();
-        let plans =
-            || self.plans.values().map(|(_, plan)| plan).filter(|plan| matches!(plan.origin, Origin::Change { .. }));
+        let plans = || {
+            self.plans
+                .values()
+                .map(|(_, plan)| plan)
+                .filter(|plan| matches!(plan.origin, Origin::Change { .. }))
+        };
         let is_wanted = |id: &PartitionId, broker: &BrokerId| {
             let removes = |step: &ChangeStep| match step {
-                ChangeStep::Reassign { partitions } => {
-                    partitions.iter().any(|change| change.partition == *id && !change.to.contains(broker))
-                }
+                ChangeStep::Reassign { partitions } => partitions
+                    .iter()
+                    .any(|change| change.partition == *id && !change.to.contains(broker)),
                 _ => false,
             };
             let steps = || plans().flat_map(|plan| &plan.steps);
             self.reassigned_by_others.contains(id)
-                || steps().any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
+                || steps()
+                    .any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
         };
-        let unwanted: Vec<&RemovedReplica> = new.iter().filter(|it| !is_wanted(&it.partition, &it.broker)).collect();
-        unwanted.into_iter().try_for_each(|removed| self.on_replica_lost(scene, removed))
+        let unwanted: Vec<&RemovedReplica> = new
+            .iter()
+            .filter(|it| !is_wanted(&it.partition, &it.broker))
+            .collect();
+        unwanted
+            .into_iter()
+            .try_for_each(|removed| self.on_replica_lost(scene, removed))
     }
 
     fn may_remove_replicas(&self, plan: &Plan) -> bool {
-        let Origin::Change { change, .. } = &plan.origin else { return false };
+        let Origin::Change { change, .. } = &plan.origin else {
+            return false;
+        };
         let request = self.changes.get(change).map(|change| &change.request);
-        matches!(request, Some(ChangeRequest::Replicas { .. } | ChangeRequest::Undo { .. }))
+        matches!(
+            request,
+            Some(ChangeRequest::Replicas { .. } | ChangeRequest::Undo { .. })
+        )
     }
 
-    /// Returns whether these are the initial replicas of the partition, or those that a requested change has given to
-    /// it. If Kafka stops copying, it changes their order.
-    pub(crate) fn has_wanted_replicas(&self, id: PartitionId, initial: &[BrokerId], replicas: &[BrokerId]) -> bool {
+    /// Returns whether these are the initial replicas of the partition, or those that a requested
+    /// change has given to it. If Kafka stops copying, it changes their order.
+    pub(crate) fn has_wanted_replicas(
+        &self,
+        id: PartitionId,
+        initial: &[BrokerId],
+        replicas: &[BrokerId],
+    ) -> bool {
         if replicas == initial {
             return true;
         }
         let plans = self.plans.values().map(|(_, plan)| plan);
         let (mut wanted, mut was_cancelled) = (vec![initial], false);
-        for step in plans.filter(|plan| matches!(plan.origin, Origin::Change { .. })).flat_map(|plan| &plan.steps) {
+        for step in plans
+            .filter(|plan| matches!(plan.origin, Origin::Change { .. }))
+            .flat_map(|plan| &plan.steps)
+        {
             match &step.action {
                 Action::Change(ChangeStep::Reassign { partitions }) => {
                     let changes = partitions.iter().filter(|change| change.partition == id);
@@ -134,40 +192,70 @@ impl Checks {
                     was_cancelled |= partitions.contains(&id);
                 }
                 action => {
-                    let moves = action.moves().iter().filter(|moved| moved.partitions.contains(&id));
+                    let moves = action
+                        .moves()
+                        .iter()
+                        .filter(|moved| moved.partitions.contains(&id));
                     wanted.extend(moves.map(|moved| moved.new_replicas.as_slice()));
                 }
             }
         }
-        wanted.iter().any(|wanted| *wanted == replicas || was_cancelled && has_same_brokers(wanted, replicas))
+        wanted.iter().any(|wanted| {
+            *wanted == replicas || was_cancelled && has_same_brokers(wanted, replicas)
+        })
     }
 
     /// Returns a change that still runs, or a throttle that is left although no change runs.
     pub(super) fn unfinished_change(scene: Scene<'_>, state: &State) -> Option<Violation> {
-        let running = state.changes.iter().find(|(_, change)| change.status == ChangeStatus::Running);
+        let running = state
+            .changes
+            .iter()
+            .find(|(_, change)| change.status == ChangeStatus::Running);
         if let Some((id, change)) = running {
-            return scene.violation("L9", format!("{id} still runs after {} steps", change.steps_done));
+            return scene.violation(
+                "L9",
+                format!("{id} still runs after {} steps", change.steps_done),
+            );
         }
         let truth = scene.kafka.truth();
         // Changes restore the throttles that somebody else has set.
-        let foreign = || state.changes.values().flat_map(|change| &change.foreign_throttles);
+        let foreign = || {
+            state
+                .changes
+                .values()
+                .flat_map(|change| &change.foreign_throttles)
+        };
         let is_left = |(owner, name): &(SettingOwner, &str)| {
-            name.contains(".throttled.") && !foreign().any(|setting| setting.owner == *owner && setting.name == *name)
+            name.contains(".throttled.")
+                && !foreign().any(|setting| setting.owner == *owner && setting.name == *name)
         };
         let (owner, name) = truth.changed_settings().find(is_left)?;
-        scene.violation("L9", format!("{name} of {owner:?} stays although no change runs"))
+        scene.violation(
+            "L9",
+            format!("{name} of {owner:?} stays although no change runs"),
+        )
     }
 }
 
-/// Returns whether only a new replica works, and the node knows that the brokers of all old ones have failed.
+/// Returns whether only a new replica works, and the node knows that the brokers of all old ones
+/// have failed.
 fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
-    let Some(partition) = truth.partition(id) else { return false };
-    let Some(State { incidents, .. }) = scene.state_of(node) else { return false };
-    let has_failed = |broker: &BrokerId| {
-        !truth.is_operational(*broker) && incidents.values().any(|incident| incident.finding.broker == *broker)
+    let Some(partition) = truth.partition(id) else {
+        return false;
     };
-    let (new, old): (Vec<BrokerId>, Vec<BrokerId>) =
-        partition.isr.iter().partition(|broker| partition.adding.contains(broker));
+    let Some(State { incidents, .. }) = scene.state_of(node) else {
+        return false;
+    };
+    let has_failed = |broker: &BrokerId| {
+        !truth.is_operational(*broker)
+            && incidents
+                .values()
+                .any(|incident| incident.finding.broker == *broker)
+    };
+    let (new, old): (Vec<BrokerId>, Vec<BrokerId>) = partition
+        .isr
+        .iter()
+        .partition(|broker| partition.adding.contains(broker));
     new.iter().any(|broker| truth.is_operational(*broker)) && old.iter().all(has_failed)
 }

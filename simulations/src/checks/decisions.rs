@@ -1,5 +1,5 @@
-//! Checks each decision: it can be replayed, it was allowed, a majority saw the failure, and the new leaders are in
-//! sync.
+//! Checks each decision: it can be replayed, it was allowed, a majority saw the failure, and the
+//! new leaders are in sync.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,43 +26,73 @@ const IGNORE_FENCED_AFTER: Duration = Duration::from_secs(30);
 /// A decision that took longer to commit may be about a fault that is over.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How old a node's last report of an unreachable broker may be to count as a vote: the age of a report, its delivery
-/// and a commit.
+/// How old a node's last report of an unreachable broker may be to count as a vote: the age of a
+/// report, its delivery and a commit.
 const VOTE_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Checks {
     /// Notes what a node really reported, to compare it with the reports in decisions.
     pub(crate) fn on_report(&mut self, scene: Scene<'_>, node: NodeId, report: &PeerReport) {
-        for (broker, _) in
-            report.report.brokers.iter().filter(|(_, observation)| observation.reachability.is_unreachable())
+        for (broker, _) in report
+            .report
+            .brokers
+            .iter()
+            .filter(|(_, observation)| observation.reachability.is_unreachable())
         {
-            self.failure_reports.insert((node, *broker, None), scene.now);
+            self.failure_reports
+                .insert((node, *broker, None), scene.now);
         }
         for (broker, observation) in &report.report.brokers {
-            self.failure_reports
-                .extend(observation.gray_failure.map(|seen| ((node, *broker, Some(seen.kind)), scene.now)));
+            self.failure_reports.extend(
+                observation
+                    .gray_failure
+                    .map(|seen| ((node, *broker, Some(seen.kind)), scene.now)),
+            );
         }
     }
 
-    pub(crate) fn check_prompt(&mut self, scene: Scene<'_>, node: NodeId, prompt: &str) -> Result<(), Violation> {
+    pub(crate) fn check_prompt(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        prompt: &str,
+    ) -> Result<(), Violation> {
         self.count_check("13");
         let truth = scene.kafka.truth();
-        let name = truth.topics().map(|(_, name)| name).find(|name| prompt.contains(name));
-        name.map_or(Ok(()), |name| scene.fail("13", Some(node), format!("the prompt contains the topic name {name:?}")))
+        let name = truth
+            .topics()
+            .map(|(_, name)| name)
+            .find(|name| prompt.contains(name));
+        name.map_or(Ok(()), |name| {
+            scene.fail(
+                "13",
+                Some(node),
+                format!("the prompt contains the topic name {name:?}"),
+            )
+        })
     }
 
     /// Notes what the reviewer really answered, to compare it with recorded reviews.
     pub(crate) fn on_review(&mut self, incident: IncidentId, review: &Review) {
-        self.reviews.entry(incident).or_default().push(review.answer.clone());
+        self.reviews
+            .entry(incident)
+            .or_default()
+            .push(review.answer.clone());
         if review.checked_as() == Some(review::CheckedPlan::Change) {
             self.changes_under_rules.insert(incident);
         }
     }
 
-    /// Returns all answers about an incident. There can be several: a leader that was replaced without knowing it may
-    /// ask about the same plan as its successor.
-    fn reviews_of(&self, incident: Option<IncidentId>) -> impl Iterator<Item = &review::ReviewAnswer> {
-        incident.and_then(|incident_id| self.reviews.get(&incident_id)).into_iter().flatten()
+    /// Returns all answers about an incident. There can be several: a leader that was replaced
+    /// without knowing it may ask about the same plan as its successor.
+    fn reviews_of(
+        &self,
+        incident: Option<IncidentId>,
+    ) -> impl Iterator<Item = &review::ReviewAnswer> {
+        incident
+            .and_then(|incident_id| self.reviews.get(&incident_id))
+            .into_iter()
+            .flatten()
     }
 
     pub(super) fn check_recorded_review(
@@ -72,10 +102,17 @@ impl Checks {
         review: &Review,
     ) -> Result<(), Violation> {
         self.count_check("4");
-        if self.reviews_of(record.incident).any(|outcome| *outcome == review.answer) {
+        if self
+            .reviews_of(record.incident)
+            .any(|outcome| *outcome == review.answer)
+        {
             return Ok(());
         }
-        scene.fail("4", Some(record.written_by), "a review is recorded that no reviewer gave".to_owned())
+        scene.fail(
+            "4",
+            Some(record.written_by),
+            "a review is recorded that no reviewer gave".to_owned(),
+        )
     }
 
     pub(super) fn check_decision(
@@ -89,24 +126,45 @@ impl Checks {
         };
         let node = Some(record.written_by);
         self.count_check("14");
-        let (Some(plan), Some(_), Some(_)) = (&decision.plan, decision.plan_digest, record.incident) else {
-            return scene.fail("14", node, "a change to Kafka without a plan or an incident".to_owned());
+        let (Some(plan), Some(_), Some(_)) =
+            (&decision.plan, decision.plan_digest, record.incident)
+        else {
+            return scene.fail(
+                "14",
+                node,
+                "a change to Kafka without a plan or an incident".to_owned(),
+            );
         };
         if decision.snapshot.reports.is_empty() || decision.review.is_none() {
-            scene.fail("14", node, "a change to Kafka without evidence or without a review outcome".to_owned())?;
+            scene.fail(
+                "14",
+                node,
+                "a change to Kafka without evidence or without a review outcome".to_owned(),
+            )?;
         }
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
         for (broker, kind) in plan.failed_brokers() {
             self.check_broker_had_fault(scene, record, broker)?;
-            self.check_majority(scene, record.written_by, &decision.snapshot, broker, kind.is_gray().then_some(kind))?;
+            self.check_majority(
+                scene,
+                record.written_by,
+                &decision.snapshot,
+                broker,
+                kind.is_gray().then_some(kind),
+            )?;
             self.check_blast_radius(scene, record.written_by, &decision.snapshot)?;
         }
         self.check_replay(scene, record, decision)
     }
 
     /// Checks that replaying a decision from its record gives the same result.
-    fn check_replay(&mut self, scene: Scene<'_>, record: &Record, decision: &Decision) -> Result<(), Violation> {
+    fn check_replay(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        decision: &Decision,
+    ) -> Result<(), Violation> {
         self.count_check("1");
         let Some(policy) = self.policies.get(&record.policy) else {
             return scene.fail(
@@ -117,13 +175,19 @@ impl Checks {
         };
         match replay(decision, policy) {
             ReplayResult::Same => Ok(()),
-            ReplayResult::Differs { what } => {
-                scene.fail("1", Some(record.written_by), format!("a replay of the decision differs: {what}"))
-            }
+            ReplayResult::Differs { what } => scene.fail(
+                "1",
+                Some(record.written_by),
+                format!("a replay of the decision differs: {what}"),
+            ),
         }
     }
 
-    pub(super) fn on_policy(&mut self, record: &Record, settings: &std::collections::BTreeMap<String, String>) {
+    pub(super) fn on_policy(
+        &mut self,
+        record: &Record,
+        settings: &std::collections::BTreeMap<String, String>,
+    ) {
         if let Ok(policy) = Policy::from_settings(settings) {
             self.mode = Some(policy.mode);
             self.policies.insert(record.policy, policy);
@@ -135,7 +199,8 @@ impl Checks {
         self.mode.unwrap_or(scene.policy.mode)
     }
 
-    /// Checks that the guard allowed the plan, that the needed approvals exist, and that the review was really given.
+    /// Checks that the guard allowed the plan, that the needed approvals exist, and that the review
+    /// was really given.
     fn check_permission(
         &mut self,
         scene: Scene<'_>,
@@ -145,28 +210,53 @@ impl Checks {
     ) -> Result<(), Violation> {
         let node = Some(record.written_by);
         self.count_check("3");
-        if !matches!(decision.ruling, Some(GuardRuling::Allowed | GuardRuling::NeedsApproval { .. })) {
-            scene.fail("3", node, format!("acts although the guard answered {:?}", decision.ruling))?;
+        if !matches!(
+            decision.ruling,
+            Some(GuardRuling::Allowed | GuardRuling::NeedsApproval { .. })
+        ) {
+            scene.fail(
+                "3",
+                node,
+                format!("acts although the guard answered {:?}", decision.ruling),
+            )?;
         }
         self.count_check("S6");
         if let Origin::Change { change, .. } = &plan.origin {
             let known = self.changes.get(change);
-            let (needed, have) = known.map_or((u8::MAX, 0), |known| (known.approvals_needed, known.approvals.len()));
+            let (needed, have) = known.map_or((u8::MAX, 0), |known| {
+                (known.approvals_needed, known.approvals.len())
+            });
             if have < usize::from(needed) {
-                scene.fail("S6", node, format!("{change} runs with {have} of {needed} approvals"))?;
+                scene.fail(
+                    "S6",
+                    node,
+                    format!("{change} runs with {have} of {needed} approvals"),
+                )?;
             }
         }
         let digest = decision.plan_digest.unwrap_or_default();
         let have = self.approvals.get(&digest).map_or(0, BTreeSet::len);
-        let asked_for = matches!(plan.origin, Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. });
+        let asked_for = matches!(
+            plan.origin,
+            Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }
+        );
         let allowed = match &decision.ruling {
             // The check for invariant 11 covers observe mode.
-            Some(GuardRuling::Allowed) => !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for,
-            Some(GuardRuling::NeedsApproval { approvals_needed: people, .. }) => usize::from(*people) <= have,
+            Some(GuardRuling::Allowed) => {
+                !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for
+            }
+            Some(GuardRuling::NeedsApproval {
+                approvals_needed: people,
+                ..
+            }) => usize::from(*people) <= have,
             Some(GuardRuling::Held(_)) | None => true,
         };
         if !allowed {
-            let what = format!("{} runs with {have} approval(s), ruling {:?}", digest.short(), decision.ruling);
+            let what = format!(
+                "{} runs with {have} approval(s), ruling {:?}",
+                digest.short(),
+                decision.ruling
+            );
             scene.fail("S6", node, what)?;
         }
         self.count_check("4");
@@ -176,24 +266,43 @@ impl Checks {
         };
         let invalid = match decision.review {
             Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
-            Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => not_given(review::ReviewVerdict::Approve),
+            Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => {
+                not_given(review::ReviewVerdict::Approve)
+            }
             Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson)) => {
                 let Origin::Change { change, .. } = plan.origin else {
-                    return scene.fail("4", node, "a plan that belongs to no change skips its review".to_owned());
+                    return scene.fail(
+                        "4",
+                        node,
+                        "a plan that belongs to no change skips its review".to_owned(),
+                    );
                 };
-                let is_approved = self.changes.get(&change).is_some_and(|known| !known.approvals.is_empty());
+                let is_approved = self
+                    .changes
+                    .get(&change)
+                    .is_some_and(|known| !known.approvals.is_empty());
                 self.changes_under_rules.contains(&change.0)
                     && !is_approved
                     && not_given(review::ReviewVerdict::Approve)
             }
             Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
-                let takes_back_own_step = matches!(&plan.origin, Origin::Undo { by: Actor::Tanist, .. });
+                let takes_back_own_step = matches!(
+                    &plan.origin,
+                    Origin::Undo {
+                        by: Actor::Tanist,
+                        ..
+                    }
+                );
                 Risk::Reversible < plan.risk && !takes_back_own_step
             }
             Some(ReviewOutcome::Proceed(_)) | None => false,
         };
         if invalid {
-            scene.fail("4", node, format!("acts on a review that was not given: {:?}", decision.review))?;
+            scene.fail(
+                "4",
+                node,
+                format!("acts on a review that was not given: {:?}", decision.review),
+            )?;
         }
         self.check_pause_and_topology_age(scene, record, &decision.snapshot)
     }
@@ -207,7 +316,11 @@ impl Checks {
         let node = Some(record.written_by);
         self.count_check("S4");
         if snapshot.constraints.paused || self.paused.is_some_and(|since| since < record.at) {
-            scene.fail("S4", node, "an intent is decided while automation is paused".to_owned())?;
+            scene.fail(
+                "S4",
+                node,
+                "an intent is decided while automation is paused".to_owned(),
+            )?;
         }
         if scene.policy.limits.topology_age_max < snapshot.topology_age {
             let what = format!("acts on a topology that is {:?} old", snapshot.topology_age);
@@ -227,17 +340,28 @@ impl Checks {
         self.count_check("S4");
         let votes = failure_votes(scene, snapshot, broker, gray);
         if votes < 2 {
-            scene.fail("S4", Some(node), format!("acts on {broker} with {votes} recent vote(s) for its failure"))?;
+            scene.fail(
+                "S4",
+                Some(node),
+                format!("acts on {broker} with {votes} recent vote(s) for its failure"),
+            )?;
         }
         if self.is_in_maintenance(broker, snapshot.taken_at) {
-            scene.fail("S4", Some(node), format!("acts on {broker}, which is in maintenance"))?;
+            scene.fail(
+                "S4",
+                Some(node),
+                format!("acts on {broker}, which is in maintenance"),
+            )?;
         }
-        // If all nodes have been healthy for long enough, each vote must match a report that its node really sent.
+        // If all nodes have been healthy for long enough, each vote must match a report that its
+        // node really sent.
         if scene.machines.values().all(super::Machine::is_healthy)
             && VOTE_AGE_MAX <= scene.now.since(scene.fault_history.trio_changed_at)
         {
             let recent = |node: &NodeId| {
-                self.failure_reports.get(&(*node, broker, gray)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
+                self.failure_reports
+                    .get(&(*node, broker, gray))
+                    .is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
             };
             let reporters = scene.machines.keys().filter(|node| recent(node)).count();
             if reporters < 2 {
@@ -252,53 +376,104 @@ impl Checks {
     }
 
     pub(super) fn is_in_maintenance(&self, broker: BrokerId, at: LogTime) -> bool {
-        self.maintenance.get(&broker).is_some_and(|(began, ends)| *began < at && at < *ends)
+        self.maintenance
+            .get(&broker)
+            .is_some_and(|(began, ends)| *began < at && at < *ends)
     }
 
     /// Checks that not too many brokers were unreachable when Tanist acted.
-    fn check_blast_radius(&mut self, scene: Scene<'_>, node: NodeId, snapshot: &Snapshot) -> Result<(), Violation> {
+    fn check_blast_radius(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        snapshot: &Snapshot,
+    ) -> Result<(), Violation> {
         self.count_check("5");
-        // The snapshot holds only the brokers that matter for the decision, so count the registered ones.
-        let all = scene.kafka.truth().registered_count().max(snapshot.topology.brokers.len());
-        let share = all.saturating_mul(usize::try_from(scene.policy.guard.blast_radius.0).unwrap_or(0));
-        let ids = snapshot.topology.brokers.keys().filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
-        // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead nothing any more.
+        // The snapshot holds only the brokers that matter for the decision, so count the registered
+        // ones.
+        let all = scene
+            .kafka
+            .truth()
+            .registered_count()
+            .max(snapshot.topology.brokers.len());
+        let share =
+            all.saturating_mul(usize::try_from(scene.policy.guard.blast_radius.0).unwrap_or(0));
+        let ids = snapshot
+            .topology
+            .brokers
+            .keys()
+            .filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
+        // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead
+        // nothing any more.
         let gone = |id: &BrokerId| {
             let state = snapshot.topology.brokers.get(id).map(|known| known.state);
-            let observations = snapshot.reports.values().filter_map(|received| received.report.brokers.get(id));
-            let is_long_gone =
-                |observation: &&BrokerObservation| IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX;
-            let is_replaced = snapshot.outage(*id).is_some_and(|outage| outage.has_had_plan())
-                && snapshot.loads.get(id).is_some_and(|load| load.partitions_led == 0);
+            let observations = snapshot
+                .reports
+                .values()
+                .filter_map(|received| received.report.brokers.get(id));
+            let is_long_gone = |observation: &&BrokerObservation| {
+                IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX
+            };
+            let is_replaced = snapshot
+                .outage(*id)
+                .is_some_and(|outage| outage.has_had_plan())
+                && snapshot
+                    .loads
+                    .get(id)
+                    .is_some_and(|load| load.partitions_led == 0);
             (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
                 && 2 <= observations
                     .filter(|observation| observation.reachability.is_unreachable())
                     .filter(is_long_gone)
                     .count()
         };
-        let unreachable: Vec<_> =
-            ids.filter(|id| 2 <= failure_votes(scene, snapshot, **id, None) && !gone(id)).collect();
-        let rack = |id: &&BrokerId| snapshot.topology.brokers.get(id).map(|known| known.rack.clone());
+        let unreachable: Vec<_> = ids
+            .filter(|id| 2 <= failure_votes(scene, snapshot, **id, None) && !gone(id))
+            .collect();
+        let rack = |id: &&BrokerId| {
+            snapshot
+                .topology
+                .brokers
+                .get(id)
+                .map(|known| known.rack.clone())
+        };
         let racks: BTreeSet<_> = unreachable.iter().map(rack).collect();
         // A whole rack may have slightly more brokers than the share allows.
-        let limit = if racks.len() == 1 { share.div_ceil(1000) } else { share / 1000 };
+        let limit = if racks.len() == 1 {
+            share.div_ceil(1000)
+        } else {
+            share / 1000
+        };
         if limit.max(1) < unreachable.len() {
-            return scene.fail("5", Some(node), format!("acts while {} brokers are unreachable", unreachable.len()));
+            return scene.fail(
+                "5",
+                Some(node),
+                format!("acts while {} brokers are unreachable", unreachable.len()),
+            );
         }
         Ok(())
     }
 
-    /// Checks that something was wrong with the broker. A decision that took long to commit is skipped: its fault may
-    /// be over, and the actuator checks again before it sends anything.
-    fn check_broker_had_fault(&mut self, scene: Scene<'_>, record: &Record, broker: BrokerId) -> Result<(), Violation> {
+    /// Checks that something was wrong with the broker. A decision that took long to commit is
+    /// skipped: its fault may be over, and the actuator checks again before it sends anything.
+    fn check_broker_had_fault(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        broker: BrokerId,
+    ) -> Result<(), Violation> {
         self.count_check("5");
         let (faults, now, node) = (scene.fault_history, scene.now, record.written_by);
-        let wall_ms = scene.machines.get(&node).map(|machine| machine.clock.wall_ms(now)).unwrap_or_default();
+        let wall_ms = scene
+            .machines
+            .get(&node)
+            .map(|machine| machine.clock.wall_ms(now))
+            .unwrap_or_default();
         if COMMIT_TIME_MAX < Duration::from_millis(wall_ms.saturating_sub(record.wall_ms)) {
             return Ok(());
         }
-        let is_healthy =
-            faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX) || faults.had_only_blip(broker, now, AFTEREFFECTS_MAX);
+        let is_healthy = faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX)
+            || faults.had_only_blip(broker, now, AFTEREFFECTS_MAX);
         if is_healthy && scene.kafka.truth().is_operational(broker) {
             let what = format!("acts on {broker}, which has been healthy for {AFTEREFFECTS_MAX:?}");
             scene.fail("5", Some(node), what)?;
@@ -313,24 +488,34 @@ impl Checks {
         snapshot: &Snapshot,
         plan: &Plan,
     ) -> Result<(), Violation> {
-        for step in
-            plan.steps.iter().filter(|step| step.action.expected_state() == ExpectedState::ReplicaOrderAndLeader)
+        for step in plan
+            .steps
+            .iter()
+            .filter(|step| step.action.expected_state() == ExpectedState::ReplicaOrderAndLeader)
         {
-            for (one, id) in
-                step.action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+            for (one, id) in step
+                .action
+                .moves()
+                .iter()
+                .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
             {
                 self.count_check("7");
                 let target = &one.new_leader;
-                let is_eligible = snapshot.topology.partitions.get(&id).is_some_and(|partition| {
-                    let clean = partition.isr.is_empty() && partition.elr.contains(target);
-                    // A failback checks the ISR in a precondition of its step.
-                    partition.isr.contains(target) || clean
-                });
+                let is_eligible = snapshot
+                    .topology
+                    .partitions
+                    .get(&id)
+                    .is_some_and(|partition| {
+                        let clean = partition.isr.is_empty() && partition.elr.contains(target);
+                        // A failback checks the ISR in a precondition of its step.
+                        partition.isr.contains(target) || clean
+                    });
                 let (mut from, mut to) = (one.old_replicas.clone(), one.new_replicas.clone());
                 from.sort_unstable();
                 to.sort_unstable();
                 if !is_eligible || from != to {
-                    let what = format!("moves {id} to {target:?}, which must not become its leader");
+                    let what =
+                        format!("moves {id} to {target:?}, which must not become its leader");
                     scene.fail("7", Some(node), what)?;
                 }
             }
@@ -339,10 +524,18 @@ impl Checks {
     }
 }
 
-/// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it unreachable (`None`).
-fn failure_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId, gray: Option<FindingKind>) -> usize {
+/// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it
+/// unreachable (`None`).
+fn failure_votes(
+    scene: Scene<'_>,
+    snapshot: &Snapshot,
+    broker: BrokerId,
+    gray: Option<FindingKind>,
+) -> usize {
     let sees_it = |observation: &BrokerObservation| match gray {
-        Some(kind) => observation.gray_failure.is_some_and(|seen| seen.kind == kind),
+        Some(kind) => observation
+            .gray_failure
+            .is_some_and(|seen| seen.kind == kind),
         None => observation.reachability.is_unreachable(),
     };
     let limits = &scene.policy.limits;
@@ -350,7 +543,8 @@ fn failure_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId, gray: 
         .reports
         .values()
         .filter(|received| {
-            received.age <= limits.report_age_max && received.report.local_health < limits.abstain_at_health_score
+            received.age <= limits.report_age_max
+                && received.report.local_health < limits.abstain_at_health_score
         })
         .filter(|received| !received.report.no_vote_on.contains(&broker))
         .filter(|received| received.report.brokers.get(&broker).is_some_and(sees_it))

@@ -1,8 +1,8 @@
-//! Counts how well the trio detects faults of single brokers: in time, late or not at all, and how many alarms are
-//! false.
+//! Counts how well the trio detects faults of single brokers: in time, late or not at all, and how
+//! many alarms are false.
 //!
-//! These are statistics for long random runs, not invariants. Invariant L2 checks the deadlines where they can be
-//! guaranteed.
+//! These are statistics for long random runs, not invariants. Invariant L2 checks the deadlines
+//! where they can be guaranteed.
 
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
@@ -11,8 +11,8 @@ use tanist_model::time::Timestamp;
 use super::expected_findings::TrioLocalHealth;
 use super::{ExpectedFinding, FindingDeadline};
 
-/// Counts of detected and missed faults. Only faults that affect a single broker count, and only if it leads
-/// partitions.
+/// Counts of detected and missed faults. Only faults that affect a single broker count, and only if
+/// it leads partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DetectionStats {
     /// Detected with the right kind before the deadline of invariant L2.
@@ -21,7 +21,8 @@ pub struct DetectionStats {
     pub late: u64,
     /// Ended after the deadline without being detected.
     pub missed: u64,
-    /// Findings about a broker without a fault, while Kafka's controllers and the trio were healthy.
+    /// Findings about a broker without a fault, while Kafka's controllers and the trio were
+    /// healthy.
     pub false_alarms: u64,
 }
 
@@ -32,15 +33,17 @@ pub(super) struct DetectionTracker {
 }
 
 impl DetectionTracker {
-    /// Starts to wait for a finding. Replaces an earlier fault of the same broker, as their findings cannot be told
-    /// apart.
+    /// Starts to wait for a finding. Replaces an earlier fault of the same broker, as their
+    /// findings cannot be told apart.
     pub(super) fn on_fault_started(&mut self, broker: BrokerId, expected: ExpectedFinding) {
         self.forget(broker);
         self.undetected.push((broker, expected));
     }
 
     pub(super) fn update_local_health(&mut self, local_health: TrioLocalHealth) {
-        self.undetected.iter_mut().for_each(|(_, expected)| expected.update_local_health(local_health));
+        self.undetected
+            .iter_mut()
+            .for_each(|(_, expected)| expected.update_local_health(local_health));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -52,17 +55,29 @@ impl DetectionTracker {
     }
 
     pub(super) fn on_fault_ended(&mut self, broker: BrokerId, now: Timestamp) {
-        let missed = self.undetected.iter().filter(|(of, expected)| *of == broker && is_late(expected, now)).count();
-        self.stats.missed = self.stats.missed.saturating_add(u64::try_from(missed).unwrap_or(u64::MAX));
+        let missed = self
+            .undetected
+            .iter()
+            .filter(|(of, expected)| *of == broker && is_late(expected, now))
+            .count();
+        self.stats.missed = self
+            .stats
+            .missed
+            .saturating_add(u64::try_from(missed).unwrap_or(u64::MAX));
         self.forget(broker);
     }
 
     pub(super) fn on_finding(&mut self, broker: BrokerId, kind: FindingKind, now: Timestamp) {
         let is_it = |(of, expected): &(BrokerId, ExpectedFinding)| {
-            *of == broker && final_deadline(expected).is_some_and(|deadline| deadline.kinds.contains(&kind))
+            *of == broker
+                && final_deadline(expected).is_some_and(|deadline| deadline.kinds.contains(&kind))
         };
         for (_, expected) in self.undetected.extract_if(.., |failure| is_it(failure)) {
-            let sum = if is_late(&expected, now) { &mut self.stats.late } else { &mut self.stats.in_time };
+            let sum = if is_late(&expected, now) {
+                &mut self.stats.late
+            } else {
+                &mut self.stats.in_time
+            };
             *sum = sum.saturating_add(1);
         }
     }
@@ -71,12 +86,15 @@ impl DetectionTracker {
         self.stats.false_alarms = self.stats.false_alarms.saturating_add(1);
     }
 
-    /// Stops waiting for `MetadataLagging` findings about brokers that Kafka has fenced: no warning is needed any more.
+    /// Stops waiting for `MetadataLagging` findings about brokers that Kafka has fenced: no warning
+    /// is needed any more.
     pub(super) fn retain_active(&mut self, is_active: impl Fn(BrokerId) -> bool) {
         let warns = |expected: &ExpectedFinding| {
-            final_deadline(expected).is_some_and(|deadline| deadline.kinds.contains(&FindingKind::MetadataLagging))
+            final_deadline(expected)
+                .is_some_and(|deadline| deadline.kinds.contains(&FindingKind::MetadataLagging))
         };
-        self.undetected.retain(|(broker, expected)| !warns(expected) || is_active(*broker));
+        self.undetected
+            .retain(|(broker, expected)| !warns(expected) || is_active(*broker));
     }
 }
 
@@ -85,7 +103,8 @@ fn final_deadline(expected: &ExpectedFinding) -> Option<&FindingDeadline> {
 }
 
 fn is_late(expected: &ExpectedFinding, now: Timestamp) -> bool {
-    final_deadline(expected).is_some_and(|deadline| expected.started_at.plus(expected.deadline(deadline)) < now)
+    final_deadline(expected)
+        .is_some_and(|deadline| expected.started_at.plus(expected.deadline(deadline)) < now)
 }
 
 #[cfg(test)]
@@ -101,7 +120,10 @@ mod tests {
     fn killed() -> DetectionTracker {
         let mut tracker = DetectionTracker::default();
         let deadlines = finding_deadlines(FaultKind::Kill);
-        tracker.on_fault_started(BROKER, ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO));
+        tracker.on_fault_started(
+            BROKER,
+            ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO),
+        );
         tracker
     }
 
@@ -118,15 +140,33 @@ mod tests {
         tracker.on_finding(BROKER, FindingKind::BrokerCrashed, after(300));
         tracker.on_finding(BROKER, FindingKind::BrokerCrashed, after(9000));
         tracker.on_fault_ended(BROKER, after(10_000));
-        assert_eq!(tracker.stats, DetectionStats { in_time: 1, ..DetectionStats::default() });
+        assert_eq!(
+            tracker.stats,
+            DetectionStats {
+                in_time: 1,
+                ..DetectionStats::default()
+            }
+        );
 
         let mut tracker = killed();
         tracker.on_finding(BROKER, FindingKind::BrokerCrashed, after(9000));
-        assert_eq!(tracker.stats, DetectionStats { late: 1, ..DetectionStats::default() });
+        assert_eq!(
+            tracker.stats,
+            DetectionStats {
+                late: 1,
+                ..DetectionStats::default()
+            }
+        );
 
         let mut tracker = killed();
         tracker.on_fault_ended(BROKER, after(10_000));
-        assert_eq!(tracker.stats, DetectionStats { missed: 1, ..DetectionStats::default() });
+        assert_eq!(
+            tracker.stats,
+            DetectionStats {
+                missed: 1,
+                ..DetectionStats::default()
+            }
+        );
     }
 
     #[test]
@@ -138,13 +178,22 @@ mod tests {
         tracker.on_finding(BROKER, FindingKind::BrokerCrashed, after(9000));
         assert_eq!(
             tracker.stats,
-            DetectionStats { in_time: 1, ..DetectionStats::default() },
+            DetectionStats {
+                in_time: 1,
+                ..DetectionStats::default()
+            },
             "the deadline of 3 s is multiplied by 3"
         );
         let mut tracker = killed();
         tracker.update_local_health(TrioLocalHealth::from_scores(std::iter::once(2), 4));
         tracker.on_fault_ended(BROKER, after(9001));
-        assert_eq!(tracker.stats, DetectionStats { missed: 1, ..DetectionStats::default() });
+        assert_eq!(
+            tracker.stats,
+            DetectionStats {
+                missed: 1,
+                ..DetectionStats::default()
+            }
+        );
     }
 
     #[test]
@@ -152,7 +201,10 @@ mod tests {
         let mut tracker = killed();
         tracker.on_fault_ended(BROKER, after(1000));
         let deadlines = finding_deadlines(FaultKind::Stop);
-        tracker.on_fault_started(BROKER, ExpectedFinding::new(after(2000), deadlines, Duration::ZERO));
+        tracker.on_fault_started(
+            BROKER,
+            ExpectedFinding::new(after(2000), deadlines, Duration::ZERO),
+        );
         tracker.forget(BROKER);
         tracker.on_fault_ended(BROKER, after(60_000));
         assert_eq!(tracker.stats, DetectionStats::default());
@@ -162,7 +214,10 @@ mod tests {
     fn lag_finding_is_not_expected_once_the_broker_is_fenced() {
         let mut tracker = DetectionTracker::default();
         let deadlines = finding_deadlines(FaultKind::DiskFreeze);
-        tracker.on_fault_started(BROKER, ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO));
+        tracker.on_fault_started(
+            BROKER,
+            ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO),
+        );
         tracker.retain_active(|_| false);
         tracker.on_fault_ended(BROKER, after(60_000));
         assert_eq!(tracker.stats, DetectionStats::default());

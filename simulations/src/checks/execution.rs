@@ -1,5 +1,5 @@
-//! Checks each step and request that a node sends: committed first, within its lease, in order, once, and not while
-//! paused.
+//! Checks each step and request that a node sends: committed first, within its lease, in order,
+//! once, and not while paused.
 
 use std::time::Duration;
 
@@ -35,11 +35,19 @@ pub(super) struct SentWrite {
 const SENT_WRITES_MAX: usize = 256;
 
 impl Checks {
-    /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the time of its own
-    /// commit.
-    pub(super) fn update_permits(&mut self, scene: Scene<'_>, node: NodeId, kept: &CommittedRecord) {
+    /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the
+    /// time of its own commit.
+    pub(super) fn update_permits(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        kept: &CommittedRecord,
+    ) {
         let until = |span: Duration| {
-            let own = scene.machines.get(&node).map_or(span, |machine| machine.clock.world_duration(span));
+            let own = scene
+                .machines
+                .get(&node)
+                .map_or(span, |machine| machine.clock.world_duration(span));
             scene.now.plus(own).plus(TIMER_SLACK)
         };
         match &kept.record.body {
@@ -55,13 +63,20 @@ impl Checks {
                     self.permits.entry(node).or_default().push(permit);
                 }
             }
-            Body::IntentExtended { plan, steps, valid_for } if kept.record.written_by == node => {
+            Body::IntentExtended {
+                plan,
+                steps,
+                valid_for,
+            } if kept.record.written_by == node => {
                 let all = self.permits.entry(node).or_default();
                 for permit in all.iter_mut().filter(|permit| permit.digest == *plan) {
                     permit.until = until(*valid_for);
                     permit.confirmed = true;
-                    // The leader has read back the step without an answer, and all its partitions are as intended.
-                    if let Some(number) = permit.unanswered.filter(|number| is_step_done(*number, &permit.plan, steps))
+                    // The leader has read back the step without an answer, and all its partitions
+                    // are as intended.
+                    if let Some(number) = permit
+                        .unanswered
+                        .filter(|number| is_step_done(*number, &permit.plan, steps))
                     {
                         permit.unanswered = None;
                         permit.done.insert(number);
@@ -69,7 +84,10 @@ impl Checks {
                 }
             }
             Body::Outcome(outcome) => {
-                self.permits.entry(node).or_default().retain(|permit| permit.digest != outcome.plan);
+                self.permits
+                    .entry(node)
+                    .or_default()
+                    .retain(|permit| permit.digest != outcome.plan);
             }
             _ => {}
         }
@@ -86,33 +104,56 @@ impl Checks {
     ) -> Result<(), Violation> {
         self.count_check("11");
         if self.mode(scene) == Mode::Observe {
-            scene.fail("11", Some(node), "tries to change Kafka in observe mode".to_owned())?;
+            scene.fail(
+                "11",
+                Some(node),
+                "tries to change Kafka in observe mode".to_owned(),
+            )?;
         }
         self.count_check("2");
         self.count_check("3");
         self.count_check("9");
         let permits = self.permits.entry(node).or_default();
-        let permit = permits.iter_mut().find(|permit| permit.term == term && permit.plan.steps.contains(step));
+        let permit = permits
+            .iter_mut()
+            .find(|permit| permit.term == term && permit.plan.steps.contains(step));
         let Some(permit) = permit else {
             return scene.fail(
                 "2",
                 Some(node),
-                format!("{} of term {term} has no committed intent", step.action.name()),
+                format!(
+                    "{} of term {term} has no committed intent",
+                    step.action.name()
+                ),
             );
         };
-        let left = scene.machines.get(&node).map_or(within, |machine| machine.clock.world_duration(within));
+        let left = scene
+            .machines
+            .get(&node)
+            .map_or(within, |machine| machine.clock.world_duration(within));
         if permit.until < scene.now.plus(left) {
-            scene.fail("2", Some(node), format!("a step may be sent for {within:?}, longer than its lease"))?;
+            scene.fail(
+                "2",
+                Some(node),
+                format!("a step may be sent for {within:?}, longer than its lease"),
+            )?;
         }
-        step_order_violation(permit, step).map_or(Ok(()), |(number, what)| scene.fail(number, Some(node), what))?;
+        step_order_violation(permit, step).map_or(Ok(()), |(number, what)| {
+            scene.fail(number, Some(node), what)
+        })?;
         let again = !permit.applied.insert(step.number);
         permit.confirmed = false;
         let SendPermit { record, digest, .. } = *permit;
         let short = digest.short();
-        self.operations.insert((node, operation), (record, step.number, scene.now));
+        self.operations
+            .insert((node, operation), (record, step.number, scene.now));
         self.count_check("S2");
         if again {
-            scene.fail("S2", Some(node), format!("step {} of {short} is sent a second time", step.number))?;
+            scene.fail(
+                "S2",
+                Some(node),
+                format!("step {} of {short} is sent a second time", step.number),
+            )?;
         }
         if let Action::Isolate { broker } = step.action {
             self.check_isolation(scene, broker)?;
@@ -121,9 +162,21 @@ impl Checks {
         self.check_not_paused(scene, node)
     }
 
-    pub(super) fn on_step_finished(&mut self, node: NodeId, operation: OperationId, status: &StepStatus) {
-        let Some((record, step, _)) = self.operations.get(&(node, operation)).copied() else { return };
-        let permit = self.permits.entry(node).or_default().iter_mut().find(|permit| permit.record == record);
+    pub(super) fn on_step_finished(
+        &mut self,
+        node: NodeId,
+        operation: OperationId,
+        status: &StepStatus,
+    ) {
+        let Some((record, step, _)) = self.operations.get(&(node, operation)).copied() else {
+            return;
+        };
+        let permit = self
+            .permits
+            .entry(node)
+            .or_default()
+            .iter_mut()
+            .find(|permit| permit.record == record);
         let Some(permit) = permit else { return };
         match status {
             StepStatus::Done { .. } | StepStatus::DryRun => {
@@ -140,12 +193,19 @@ impl Checks {
         }
     }
 
-    /// Checks that neither a committed pause nor a pause file forbids to act. Every node must know of a pause file
-    /// `PAUSE_FILE_DELAY_MAX` after it was created.
+    /// Checks that neither a committed pause nor a pause file forbids to act. Every node must know
+    /// of a pause file `PAUSE_FILE_DELAY_MAX` after it was created.
     fn check_not_paused(&mut self, scene: Scene<'_>, node: NodeId) -> Result<(), Violation> {
         self.count_check("S4");
-        if scene.state_of(node).is_some_and(|state| state.operator_pause.is_some()) {
-            scene.fail("S4", Some(node), "acts while automation is paused".to_owned())?;
+        if scene
+            .state_of(node)
+            .is_some_and(|state| state.operator_pause.is_some())
+        {
+            scene.fail(
+                "S4",
+                Some(node),
+                "acts while automation is paused".to_owned(),
+            )?;
         }
         self.count_check("6");
         for (at, since) in &scene.fault_history.pause_files {
@@ -153,9 +213,14 @@ impl Checks {
             let has_received = *at == node
                 || (scene.net.is_healthy(*at, node)
                     && scene.machines.get(at).is_some_and(Machine::is_healthy)
-                    && PAUSE_FILE_DELAY_MAX <= scene.now.since(scene.fault_history.trio_changed_at));
+                    && PAUSE_FILE_DELAY_MAX
+                        <= scene.now.since(scene.fault_history.trio_changed_at));
             if known && has_received {
-                scene.fail("6", Some(node), format!("acts although {at} has a pause file"))?;
+                scene.fail(
+                    "6",
+                    Some(node),
+                    format!("acts although {at} has a pause file"),
+                )?;
             }
         }
         Ok(())
@@ -180,30 +245,61 @@ impl Checks {
             }),
             _ => None,
         };
-        let written = SentWrite { node, operation: operation_id, call, kind: request_kind(request), settings_of };
+        let written = SentWrite {
+            node,
+            operation: operation_id,
+            call,
+            kind: request_kind(request),
+            settings_of,
+        };
         self.check_not_resent(scene, written)?;
         self.count_check("7");
-        if let Request::ElectLeaders { kind: ElectionKind::Unclean, .. } = request {
+        if let Request::ElectLeaders {
+            kind: ElectionKind::Unclean,
+            ..
+        } = request
+        {
             scene.fail("7", Some(node), "asks for an unclean election".to_owned())?;
         }
         let known = self.operations.get(&(node, operation_id)).copied();
         let permits = self.permits.get(&node);
-        let permit = known.and_then(|(record, ..)| permits?.iter().find(|permit| permit.record == record)).cloned();
+        let permit = known
+            .and_then(|(record, ..)| permits?.iter().find(|permit| permit.record == record))
+            .cloned();
         self.count_check("S2");
         let Some((permit, (_, step, since))) = permit.zip(known) else {
-            return scene.fail("S2", Some(node), "changes Kafka without a committed intent".to_owned());
+            return scene.fail(
+                "S2",
+                Some(node),
+                "changes Kafka without a committed intent".to_owned(),
+            );
         };
         self.count_check("S1");
         if permit.until < scene.now {
             let late = scene.now.since(permit.until);
-            scene.fail("S1", Some(node), format!("sends {late:?} after its lease expired"))?;
+            scene.fail(
+                "S1",
+                Some(node),
+                format!("sends {late:?} after its lease expired"),
+            )?;
         }
-        let newer = self.leading.iter().find(|(other, term)| **other != node && permit.term < **term);
+        let newer = self
+            .leading
+            .iter()
+            .find(|(other, term)| **other != node && permit.term < **term);
         if let Some((other, term)) = newer {
-            let what = format!("sends in term {} while {other} leads term {term}", permit.term);
+            let what = format!(
+                "sends in term {} while {other} leads term {term}",
+                permit.term
+            );
             scene.fail("S1", Some(node), what)?;
         }
-        let sent = SentRequest { request, permit: &permit, step, step_started_at: since };
+        let sent = SentRequest {
+            request,
+            permit: &permit,
+            step,
+            step_started_at: since,
+        };
         self.check_request(scene, node, sent)?;
         self.check_fast_failovers(scene, node, call, sent)
     }
@@ -211,30 +307,51 @@ impl Checks {
     /// Checks that a request that may have changed Kafka is not sent again.
     fn check_not_resent(&mut self, scene: Scene<'_>, written: SentWrite) -> Result<(), Violation> {
         self.count_check("10");
-        let same =
-            |write: &&SentWrite| write.call != written.call && SentWrite { call: written.call, ..**write } == written;
+        let same = |write: &&SentWrite| {
+            write.call != written.call
+                && SentWrite {
+                    call: written.call,
+                    ..**write
+                } == written
+        };
         let again = self.sent_writes.iter().any(|write| same(&write));
         self.sent_writes.push_back(written);
         while SENT_WRITES_MAX < self.sent_writes.len() {
             self.sent_writes.pop_front();
         }
         if again {
-            let what = format!("repeats a {} that may already have changed Kafka", written.kind);
+            let what = format!(
+                "repeats a {} that may already have changed Kafka",
+                written.kind
+            );
             return scene.fail("10", Some(written.node), what);
         }
         Ok(())
     }
 
-    pub(super) fn on_plan_started(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
-        let Body::Decided(decision) = &record.body else { return Ok(()) };
-        let (DecidedAction::Act { .. }, Some(plan), Some(digest), Some(incident)) =
-            (&decision.verdict, &decision.plan, decision.plan_digest, record.incident)
-        else {
+    pub(super) fn on_plan_started(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+    ) -> Result<(), Violation> {
+        let Body::Decided(decision) = &record.body else {
+            return Ok(());
+        };
+        let (DecidedAction::Act { .. }, Some(plan), Some(digest), Some(incident)) = (
+            &decision.verdict,
+            &decision.plan,
+            decision.plan_digest,
+            record.incident,
+        ) else {
             return Ok(());
         };
         self.count_check("9");
         if let Some(other) = self.open_intents.keys().next() {
-            let what = format!("{} starts while {} is running", digest.short(), other.short());
+            let what = format!(
+                "{} starts while {} is running",
+                digest.short(),
+                other.short()
+            );
             scene.fail("9", Some(record.written_by), what)?;
         }
         self.open_intents.insert(digest, scene.now);
@@ -245,25 +362,64 @@ impl Checks {
 
 fn is_step_done(number: u16, plan: &Plan, outcomes: &[StepOutcome]) -> bool {
     let step = plan.steps.iter().find(|step| step.number == number);
-    let status = outcomes.iter().find(|outcome| outcome.step == number).map(|outcome| &outcome.status);
-    let (Some(step), Some(StepStatus::Done { applied: done, .. })) = (step, status) else { return false };
-    step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).all(|id| done.contains(&id))
+    let status = outcomes
+        .iter()
+        .find(|outcome| outcome.step == number)
+        .map(|outcome| &outcome.status);
+    let (Some(step), Some(StepStatus::Done { applied: done, .. })) = (step, status) else {
+        return false;
+    };
+    step.action
+        .moves()
+        .iter()
+        .flat_map(|moved| moved.partitions.iter())
+        .all(|id| done.contains(&id))
 }
 
 /// Returns the invariant that a step violates because of its order, and a message.
 fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static str, String)> {
     if let Some(failed) = permit.failed.or(permit.unanswered) {
-        return Some(("9", format!("step {} is sent although step {failed} failed", step.number)));
+        return Some((
+            "9",
+            format!("step {} is sent although step {failed} failed", step.number),
+        ));
     }
-    if let Some(running) = permit.applied.iter().find(|number| !permit.done.contains(number) && **number != step.number)
+    if let Some(running) = permit
+        .applied
+        .iter()
+        .find(|number| !permit.done.contains(number) && **number != step.number)
     {
-        return Some(("3", format!("step {} is sent while step {running} is running", step.number)));
+        return Some((
+            "3",
+            format!(
+                "step {} is sent while step {running} is running",
+                step.number
+            ),
+        ));
     }
-    if step.when == StepCondition::AfterPreviousStep && !permit.confirmed && !permit.applied.contains(&step.number) {
-        return Some(("3", format!("step {} is sent before the previous step was verified", step.number)));
+    if step.when == StepCondition::AfterPreviousStep
+        && !permit.confirmed
+        && !permit.applied.contains(&step.number)
+    {
+        return Some((
+            "3",
+            format!(
+                "step {} is sent before the previous step was verified",
+                step.number
+            ),
+        ));
     }
-    if step.when == StepCondition::AfterHeadStart && !permit.confirmed && !permit.applied.contains(&step.number) {
-        return Some(("2", format!("step {} is sent without a time limit of its own", step.number)));
+    if step.when == StepCondition::AfterHeadStart
+        && !permit.confirmed
+        && !permit.applied.contains(&step.number)
+    {
+        return Some((
+            "2",
+            format!(
+                "step {} is sent without a time limit of its own",
+                step.number
+            ),
+        ));
     }
     None
 }
@@ -271,7 +427,10 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
 fn request_kind(request: &Request) -> &'static str {
     match request {
         _ if failover_partitions(request).next().is_some() => "removal",
-        Request::Reassign { factor_change: ReplicationFactorChange::Allowed, .. } => "reassignment",
+        Request::Reassign {
+            factor_change: ReplicationFactorChange::Allowed,
+            ..
+        } => "reassignment",
         Request::Reassign { .. } => "reorder",
         Request::ElectLeaders { .. } => "election",
         Request::UnregisterBroker(_) => "unregistration",

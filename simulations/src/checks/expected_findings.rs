@@ -1,8 +1,9 @@
-//! Invariant L2: how soon the trio must detect each kind of fault if everything else has been healthy for a while. The
-//! deadline is multiplied by one plus the worst local health score, because an overloaded node is slow.
+//! Invariant L2: how soon the trio must detect each kind of fault if everything else has been
+//! healthy for a while. The deadline is multiplied by one plus the worst local health score,
+//! because an overloaded node is slow.
 //!
-//! Some faults have no entry. A broker that refuses logins, throttles clients or limits connections is healthy, and gray
-//! failures show only in the clients' traffic.
+//! Some faults have no entry. A broker that refuses logins, throttles clients or limits connections
+//! is healthy, and gray failures show only in the clients' traffic.
 
 use std::time::Duration;
 
@@ -31,11 +32,19 @@ pub(crate) enum DetectedBy {
 }
 
 const fn by_event(kinds: &'static [FindingKind], ms: u64) -> FindingDeadline {
-    FindingDeadline { kinds, within: Duration::from_millis(ms), detected_by: DetectedBy::Event }
+    FindingDeadline {
+        kinds,
+        within: Duration::from_millis(ms),
+        detected_by: DetectedBy::Event,
+    }
 }
 
 const fn by_timeout(kinds: &'static [FindingKind], ms: u64) -> FindingDeadline {
-    FindingDeadline { kinds, within: Duration::from_millis(ms), detected_by: DetectedBy::Timeout }
+    FindingDeadline {
+        kinds,
+        within: Duration::from_millis(ms),
+        detected_by: DetectedBy::Timeout,
+    }
 }
 
 impl FindingDeadline {
@@ -49,8 +58,17 @@ impl FindingDeadline {
 }
 
 impl ExpectedFinding {
-    pub(crate) fn new(started_at: Timestamp, deadlines: &'static [FindingDeadline], learned_timeout: Duration) -> Self {
-        Self { started_at, deadlines, learned_timeout, local_health: 0 }
+    pub(crate) fn new(
+        started_at: Timestamp,
+        deadlines: &'static [FindingDeadline],
+        learned_timeout: Duration,
+    ) -> Self {
+        Self {
+            started_at,
+            deadlines,
+            learned_timeout,
+            local_health: 0,
+        }
     }
 
     pub(super) fn update_local_health(&mut self, local_health: TrioLocalHealth) {
@@ -65,7 +83,8 @@ impl ExpectedFinding {
 /// Summary of the local health scores of the running nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct TrioLocalHealth {
-    /// The worst score. It gives the longest timeout, so a deadline that holds for this node holds for all.
+    /// The worst score. It gives the longest timeout, so a deadline that holds for this node holds
+    /// for all.
     pub(crate) highest: u8,
     voting: usize,
     abstaining: usize,
@@ -77,7 +96,11 @@ impl TrioLocalHealth {
         let mut all = Self::default();
         for local_health in scores {
             all.highest = all.highest.max(local_health);
-            let side = if local_health < abstain_at { &mut all.voting } else { &mut all.abstaining };
+            let side = if local_health < abstain_at {
+                &mut all.voting
+            } else {
+                &mut all.abstaining
+            };
             *side = side.saturating_add(1);
         }
         all
@@ -87,7 +110,8 @@ impl TrioLocalHealth {
         2 <= self.voting
     }
 
-    /// Returns whether all nodes vote. Otherwise a failure that only one node sees may not be reported.
+    /// Returns whether all nodes vote. Otherwise a failure that only one node sees may not be
+    /// reported.
     pub(super) fn all_nodes_vote(self) -> bool {
         self.abstaining == 0
     }
@@ -95,8 +119,16 @@ impl TrioLocalHealth {
 
 impl Scene<'_> {
     pub(crate) fn local_health(&self) -> TrioLocalHealth {
-        let local_health =
-            |machine: &Machine| Some(machine.process.as_ref()?.controller.broker_tracker().local_health());
+        let local_health = |machine: &Machine| {
+            Some(
+                machine
+                    .process
+                    .as_ref()?
+                    .controller
+                    .broker_tracker()
+                    .local_health(),
+            )
+        };
         TrioLocalHealth::from_scores(
             self.machines.values().filter_map(local_health),
             self.policy.limits.abstain_at_health_score,
@@ -104,33 +136,40 @@ impl Scene<'_> {
     }
 }
 
-/// Refused connections are detected within 0.5 s. The exact kind follows from the metadata log: after 1 s (a metadata
-/// record, written every 500 ms, and a probe), plus 2 s of allowance.
-const CRASHED: &[FindingDeadline] =
-    &[by_event(&[K::LeaderUnreachable, K::BrokerCrashed], 500), by_event(&[K::BrokerCrashed], 3000)];
+/// Refused connections are detected within 0.5 s. The exact kind follows from the metadata log:
+/// after 1 s (a metadata record, written every 500 ms, and a probe), plus 2 s of allowance.
+const CRASHED: &[FindingDeadline] = &[
+    by_event(&[K::LeaderUnreachable, K::BrokerCrashed], 500),
+    by_event(&[K::BrokerCrashed], 3000),
+];
 const CLIENT_LISTENER_CUT: &[FindingDeadline] = &[
     by_event(&[K::LeaderUnreachable, K::ClientListenerUnreachable], 500),
     by_event(&[K::ClientListenerUnreachable], 3000),
 ];
 
 /// A silent broker counts as unreachable after 3 s.
-const UNRESPONSIVE: &[FindingDeadline] =
-    &[by_timeout(&[K::LeaderUnreachable, K::BrokerUnresponsive], 4000), by_timeout(&[K::BrokerUnresponsive], 5000)];
+const UNRESPONSIVE: &[FindingDeadline] = &[
+    by_timeout(&[K::LeaderUnreachable, K::BrokerUnresponsive], 4000),
+    by_timeout(&[K::BrokerUnresponsive], 5000),
+];
 const CLIENT_LISTENER_FROZEN: &[FindingDeadline] = &[
     by_timeout(&[K::LeaderUnreachable, K::ClientListenerUnreachable], 4000),
     by_timeout(&[K::ClientListenerUnreachable], 5000),
 ];
 
-/// A controlled shutdown ends within a second. New metadata, read every second, then tells it from a crash.
+/// A controlled shutdown ends within a second. New metadata, read every second, then tells it from
+/// a crash.
 const SHUT_DOWN: &[FindingDeadline] = &[by_event(&[K::BrokerShutDown], 4000)];
 
-/// A lag of four metadata records is 2 s, plus 2 s of allowance. The page cache hides a stalled block device for
-/// another 5 s.
-const METADATA_LAGGING: &[FindingDeadline] = &[by_event(&[K::MetadataLagging, K::DiskStalled], 4500)];
-const METADATA_LAGGING_LATE: &[FindingDeadline] = &[by_event(&[K::MetadataLagging, K::DiskStalled], 9500)];
+/// A lag of four metadata records is 2 s, plus 2 s of allowance. The page cache hides a stalled
+/// block device for another 5 s.
+const METADATA_LAGGING: &[FindingDeadline] =
+    &[by_event(&[K::MetadataLagging, K::DiskStalled], 4500)];
+const METADATA_LAGGING_LATE: &[FindingDeadline] =
+    &[by_event(&[K::MetadataLagging, K::DiskStalled], 9500)];
 
-/// The affected node waits 3 s for an answer, the nodes disagree for 1 s, and the finding waits 2 s in case the fault
-/// is short.
+/// The affected node waits 3 s for an answer, the nodes disagree for 1 s, and the finding waits 2 s
+/// in case the fault is short.
 const CONFLICTING_VIEWS: &[FindingDeadline] = &[by_timeout(&[K::ConflictingViews], 7000)];
 
 /// Returns the findings that must follow a fault, in this order.
@@ -141,9 +180,13 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         FaultKind::Stop => UNRESPONSIVE,
         FaultKind::ClientFreeze(AffectedListeners::All, _) => CLIENT_LISTENER_FROZEN,
         FaultKind::ClientCut(AffectedListeners::Only(Listener::Tanist(_)))
-        | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Tanist(_)), _) => CONFLICTING_VIEWS,
+        | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Tanist(_)), _) => {
+            CONFLICTING_VIEWS
+        }
         FaultKind::Terminate => SHUT_DOWN,
-        FaultKind::DiskFreeze | FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut => METADATA_LAGGING,
+        FaultKind::DiskFreeze | FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut => {
+            METADATA_LAGGING
+        }
         FaultKind::DiskStall => METADATA_LAGGING_LATE,
         FaultKind::ClientCut(AffectedListeners::Only(Listener::Clients))
         | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Clients), _)
@@ -162,7 +205,8 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
     }
 }
 
-/// After the lag in the metadata log has lasted for 2 s, the nodes have two samples of the log ends.
+/// After the lag in the metadata log has lasted for 2 s, the nodes have two samples of the log
+/// ends.
 const DISK_STALLED: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 6000)];
 const DISK_STALLED_LATE: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 11_000)];
 
@@ -203,18 +247,35 @@ mod tests {
 
     #[test]
     fn detection_deadline_grows_with_timeout_and_local_health() {
-        let (event, timeout) = (by_event(&[K::BrokerCrashed], 500), by_timeout(&[K::BrokerUnresponsive], 2000));
+        let (event, timeout) = (
+            by_event(&[K::BrokerCrashed], 500),
+            by_timeout(&[K::BrokerUnresponsive], 2000),
+        );
         let within = |deadline: FindingDeadline, learnt, local_health| {
-            deadline.deadline(Duration::from_millis(learnt), local_health).as_millis()
+            deadline
+                .deadline(Duration::from_millis(learnt), local_health)
+                .as_millis()
         };
-        assert_eq!((within(event, 300, 0), within(timeout, 300, 0)), (500, 2300));
-        assert_eq!((within(event, 300, 3), within(timeout, 300, 3)), (2000, 9200));
+        assert_eq!(
+            (within(event, 300, 0), within(timeout, 300, 0)),
+            (500, 2300)
+        );
+        assert_eq!(
+            (within(event, 300, 3), within(timeout, 300, 3)),
+            (2000, 9200)
+        );
     }
 
     #[test]
     fn local_health_of_the_trio_is_that_of_its_worst_node() {
         let of = |scores: &[u8]| TrioLocalHealth::from_scores(scores.iter().copied(), 4);
-        let summary = |scores: &[u8]| (of(scores).highest, of(scores).quorum_votes(), of(scores).all_nodes_vote());
+        let summary = |scores: &[u8]| {
+            (
+                of(scores).highest,
+                of(scores).quorum_votes(),
+                of(scores).all_nodes_vote(),
+            )
+        };
         assert_eq!(summary(&[0, 0, 0]), (0, true, true));
         assert_eq!(summary(&[1, 3, 0]), (3, true, true));
         assert_eq!(summary(&[0, 8, 1]), (8, true, false));

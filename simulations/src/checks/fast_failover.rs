@@ -48,32 +48,54 @@ impl Checks {
         let truth = scene.kafka.truth();
         let what = if failover_partitions(sent.request).next().is_none() {
             let held = |id: PartitionId| Some((id, truth.holder_of_failover(id)?));
-            let overtaken = partitions_that_must_wait(scene, sent).into_iter().find_map(held);
-            overtaken.map(|(id, holder)| format!("changes {id} while {holder} holds a fast failover of it"))
+            let overtaken = partitions_that_must_wait(scene, sent)
+                .into_iter()
+                .find_map(held);
+            overtaken.map(|(id, holder)| {
+                format!("changes {id} while {holder} holds a fast failover of it")
+            })
         } else if !is_allowed(scene, node) {
-            Some(format!("sends a fast failover that {FAST_FAILOVER} does not allow"))
+            Some(format!(
+                "sends a fast failover that {FAST_FAILOVER} does not allow"
+            ))
         } else {
             self.fast_failovers.senders.insert(call, node);
             let is_untried = truth.takes_untried_way(call, sent.step_started_at);
-            is_untried.then(|| "sends a fast failover through a broker that may not reach the controller".to_owned())
+            is_untried.then(|| {
+                "sends a fast failover through a broker that may not reach the controller"
+                    .to_owned()
+            })
         };
         what.map_or(Ok(()), |what| scene.fail("S11", Some(node), what))
     }
 
     /// Fails, unless the loss is one that no design of the request can prevent.
     ///
-    /// These losses are counted, and their replicas must be back at the end. Each rests on what the simulated Kafka knows about
-    /// one request and one partition.
-    pub(super) fn on_replica_lost(&mut self, scene: Scene<'_>, lost: &RemovedReplica) -> Result<(), Violation> {
-        let RemovedReplica { partition, broker, cause, had } = *lost;
+    /// These losses are counted, and their replicas must be back at the end. Each rests on what the
+    /// simulated Kafka knows about one request and one partition.
+    pub(super) fn on_replica_lost(
+        &mut self,
+        scene: Scene<'_>,
+        lost: &RemovedReplica,
+    ) -> Result<(), Violation> {
+        let RemovedReplica {
+            partition,
+            broker,
+            cause,
+            had,
+        } = *lost;
         let Some(late) = cause else {
-            let what = format!("{partition} has lost its replica on {broker}, although no change removes it");
+            let what = format!(
+                "{partition} has lost its replica on {broker}, although no change removes it"
+            );
             return scene.fail("S10", None, what);
         };
-        let was_brief = late.cancellable_since.is_none_or(|since| scene.now.since(since) < WATCH_DELAY_MAX);
+        let was_brief = late
+            .cancellable_since
+            .is_none_or(|since| scene.now.since(since) < WATCH_DELAY_MAX);
         let is_unavoidable = match late.cancel {
-            // The removal has ended within the round trip between the two requests. Or Kafka has refused the cancel,
-            // because the ISR was empty.
+            // The removal has ended within the round trip between the two requests. Or Kafka has
+            // refused the cancel, because the ISR was empty.
             Cancel::OnItsWay | Cancel::Refused => was_brief,
             // The connection has ended with the node's process.
             Cancel::Dropped => was_brief && !self.fast_failovers.senders.contains_key(&late.call),
@@ -81,14 +103,20 @@ impl Checks {
         };
         if !is_unavoidable {
             let (call, cancel) = (late.call.0, late.cancel);
-            let what =
-                format!("{partition} has lost its replica on {broker} through request {call} (its cancel: {cancel:?})");
+            let what = format!(
+                "{partition} has lost its replica on {broker} through request {call} (its \
+                 cancel: {cancel:?})"
+            );
             return scene.fail("S10", None, what);
         }
         self.fast_failovers.costly.insert(late.call);
         self.fast_failovers.replicas_due.insert(partition, had);
         if UNAVOIDABLE_LOSSES_MAX < self.unavoidable_losses() {
-            return scene.fail("S10", None, format!("{} failovers have cost replicas", self.unavoidable_losses()));
+            return scene.fail(
+                "S10",
+                None,
+                format!("{} failovers have cost replicas", self.unavoidable_losses()),
+            );
         }
         Ok(())
     }
@@ -102,16 +130,27 @@ impl Checks {
     pub(super) fn missing_replica(&self, scene: Scene<'_>) -> Option<Violation> {
         let truth = scene.kafka.truth();
         let is_reduced = |id: &PartitionId| {
-            self.reassigned_by_others.contains(id) || self.changes.values().any(|change| change.reduced.contains(id))
+            self.reassigned_by_others.contains(id)
+                || self
+                    .changes
+                    .values()
+                    .any(|change| change.reduced.contains(id))
         };
-        let mut due = self.fast_failovers.replicas_due.iter().filter(|(id, _)| !is_reduced(id));
-        let (id, had) = due.find(|(id, had)| truth.replicas(**id).is_some_and(|now| now.len() < **had))?;
+        let mut due = self
+            .fast_failovers
+            .replicas_due
+            .iter()
+            .filter(|(id, _)| !is_reduced(id));
+        let (id, had) =
+            due.find(|(id, had)| truth.replicas(**id).is_some_and(|now| now.len() < **had))?;
         scene.violation("S10", format!("{id} has not got its {had} replicas back"))
     }
 }
 
 fn is_allowed(scene: Scene<'_>, node: NodeId) -> bool {
-    let changed = scene.state_of(node).and_then(|state| state.settings.get(FAST_FAILOVER)?.value.parse().ok());
+    let changed = scene
+        .state_of(node)
+        .and_then(|state| state.settings.get(FAST_FAILOVER)?.value.parse().ok());
     match changed.unwrap_or(scene.policy.act.fast_failover) {
         FastFailover::Never => false,
         FastFailover::Tested => scene.kafka.truth().version().release().is_tested(),
@@ -132,12 +171,18 @@ fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<Par
             let truth = scene.kafka.truth();
             truth
                 .partitions()
-                .filter(|id| truth.replicas(*id).is_some_and(|replicas| replicas.contains(broker)))
+                .filter(|id| {
+                    truth
+                        .replicas(*id)
+                        .is_some_and(|replicas| replicas.contains(broker))
+                })
                 .collect()
         }
-        Request::Reassign { reassignments, .. } if can_wait => {
-            reassignments.iter().filter(|entry| entry.replicas.is_some()).map(|entry| entry.partition).collect()
-        }
+        Request::Reassign { reassignments, .. } if can_wait => reassignments
+            .iter()
+            .filter(|entry| entry.replicas.is_some())
+            .map(|entry| entry.partition)
+            .collect(),
         Request::ElectLeaders { partitions, .. } if can_wait => partitions.clone(),
         _ => Vec::new(),
     }

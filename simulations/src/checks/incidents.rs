@@ -1,4 +1,5 @@
-//! Checks incidents: faults are detected in time, partitions are moved rarely, and every plan and incident ends.
+//! Checks incidents: faults are detected in time, partitions are moved rarely, and every plan and
+//! incident ends.
 
 use std::time::Duration;
 
@@ -32,19 +33,30 @@ pub(super) struct MoveCounts {
 }
 
 fn fault_count(scene: Scene<'_>, broker: BrokerId) -> u32 {
-    scene.fault_history.counts.get(&Some(broker)).copied().unwrap_or_default()
+    scene
+        .fault_history
+        .counts
+        .get(&Some(broker))
+        .copied()
+        .unwrap_or_default()
 }
 
 fn is_active(scene: Scene<'_>, broker: BrokerId) -> bool {
-    scene.kafka.truth().registration(broker).is_some_and(|known| known.state == BrokerState::Active)
+    scene
+        .kafka
+        .truth()
+        .registration(broker)
+        .is_some_and(|known| known.state == BrokerState::Active)
 }
 
-/// Returns whether the broker, Kafka's controllers and the trio have been healthy for `AFTEREFFECTS_MAX`. A fenced
-/// broker is not healthy, even without a recent fault: a controlled shutdown can take very long if another broker's
-/// disk is slow.
+/// Returns whether the broker, Kafka's controllers and the trio have been healthy for
+/// `AFTEREFFECTS_MAX`. A fenced broker is not healthy, even without a recent fault: a controlled
+/// shutdown can take very long if another broker's disk is slow.
 fn is_broker_healthy(scene: Scene<'_>, broker: BrokerId) -> bool {
     is_active(scene, broker)
-        && scene.fault_history.is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
+        && scene
+            .fault_history
+            .is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
         && scene.trio_healthy_for(AFTEREFFECTS_MAX)
 }
 
@@ -53,7 +65,8 @@ impl Checks {
         self.expected_findings.insert(broker, expected);
     }
 
-    /// Notes the start of a fault for the statistics. `expected` is `None` if the fault cannot be detected.
+    /// Notes the start of a fault for the statistics. `expected` is `None` if the fault cannot be
+    /// detected.
     pub(crate) fn on_fault_started(&mut self, broker: BrokerId, expected: Option<ExpectedFinding>) {
         match expected {
             Some(expected) => self.detection.on_fault_started(broker, expected),
@@ -66,7 +79,8 @@ impl Checks {
     }
 
     pub(super) fn forget_fenced_brokers(&mut self, scene: Scene<'_>) {
-        self.detection.retain_active(|broker| is_active(scene, broker));
+        self.detection
+            .retain_active(|broker| is_active(scene, broker));
     }
 
     /// Drops all deadlines, because another fault has started or ended.
@@ -82,16 +96,25 @@ impl Checks {
             return;
         };
         if let (Body::IncidentOpened(_), Some(incident)) = (&record.body, record.incident) {
-            self.incident_faults.insert(incident, (finding.broker, fault_count(scene, finding.broker)));
+            self.incident_faults.insert(
+                incident,
+                (finding.broker, fault_count(scene, finding.broker)),
+            );
         }
-        self.detection.on_finding(finding.broker, finding.kind, scene.now);
+        self.detection
+            .on_finding(finding.broker, finding.kind, scene.now);
         // `Unknown` makes no claim about the broker, so it is no false alarm.
         if finding.kind != FindingKind::Unknown && is_broker_healthy(scene, finding.broker) {
             self.detection.count_false_alarm();
         }
-        let Some(expected) = self.expected_findings.get_mut(&finding.broker) else { return };
+        let Some(expected) = self.expected_findings.get_mut(&finding.broker) else {
+            return;
+        };
         // A later finding also fulfils the earlier ones.
-        let found = expected.deadlines.iter().rposition(|deadline| deadline.kinds.contains(&finding.kind));
+        let found = expected
+            .deadlines
+            .iter()
+            .rposition(|deadline| deadline.kinds.contains(&finding.kind));
         let left = found.and_then(|place| expected.deadlines.get(place.saturating_add(1)..));
         expected.deadlines = left.unwrap_or(expected.deadlines);
         if expected.deadlines.is_empty() {
@@ -102,8 +125,13 @@ impl Checks {
         }
     }
 
-    /// Checks that no gray failure is taken for another, and that no broker is blamed for the fault of another.
-    pub(super) fn check_gray_finding(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
+    /// Checks that no gray failure is taken for another, and that no broker is blamed for the fault
+    /// of another.
+    pub(super) fn check_gray_finding(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+    ) -> Result<(), Violation> {
         let (Body::IncidentOpened(finding)
         | Body::FailedAgain(finding)
         | Body::IncidentReclassified { to: finding, .. }) = &record.body
@@ -111,29 +139,62 @@ impl Checks {
             return Ok(());
         };
         let votes = finding.votes.values().filter_map(|vote| vote.gray_failure);
-        if votes.filter(|seen| seen.kind == finding.kind && seen.is_certain).count() < 2 {
+        if votes
+            .filter(|seen| seen.kind == finding.kind && seen.is_certain)
+            .count()
+            < 2
+        {
             return Ok(());
         }
         self.count_check("S12");
         let Finding { kind, broker, .. } = *finding;
-        if scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| can_cause(fault.kind, kind)) {
+        if scene
+            .fault_history
+            .recent(broker, scene.now, AFTEREFFECTS_MAX)
+            .any(|fault| can_cause(fault.kind, kind))
+        {
             return Ok(());
         }
-        scene.fail("S12", Some(record.written_by), format!("{broker} is reported as {kind}, but has no such fault"))
+        scene.fail(
+            "S12",
+            Some(record.written_by),
+            format!("{broker} is reported as {kind}, but has no such fault"),
+        )
     }
 
-    pub(super) fn check_isolation(&mut self, scene: Scene<'_>, broker: BrokerId) -> Result<(), Violation> {
+    pub(super) fn check_isolation(
+        &mut self,
+        scene: Scene<'_>,
+        broker: BrokerId,
+    ) -> Result<(), Violation> {
         self.count_check("S13");
         // The last answer can be one ping older than the fault.
-        let began_before = scene.now.minus(ISOLATE_AFTER).plus(Duration::from_millis(500));
+        let began_before = scene
+            .now
+            .minus(ISOLATE_AFTER)
+            .plus(Duration::from_millis(500));
         // It can hang for one fault after another, and can recover while the plan is committed.
-        let is_faulty_at = |at| scene.fault_history.recent(broker, at, PLAN_VALID_FOR).next().is_some();
+        let is_faulty_at = |at| {
+            scene
+                .fault_history
+                .recent(broker, at, PLAN_VALID_FOR)
+                .next()
+                .is_some()
+        };
         if !is_faulty_at(began_before) || !is_faulty_at(scene.now) {
-            return scene.fail("S13", None, format!("{broker} is isolated after less than {ISOLATE_AFTER:?}"));
+            return scene.fail(
+                "S13",
+                None,
+                format!("{broker} is isolated after less than {ISOLATE_AFTER:?}"),
+            );
         }
         let faults = fault_count(scene, broker);
         if self.isolated_at_fault.insert(broker, faults) == Some(faults) {
-            return scene.fail("S13", None, format!("{broker} is isolated twice for one fault"));
+            return scene.fail(
+                "S13",
+                None,
+                format!("{broker} is isolated twice for one fault"),
+            );
         }
         Ok(())
     }
@@ -145,33 +206,66 @@ impl Checks {
         let local_health = scene.local_health();
         self.detection.update_local_health(local_health);
         self.update_expected_findings(scene, local_health);
-        let late = self.expected_findings.iter().find_map(|(broker, expected)| {
-            let deadline = expected.deadlines.first()?;
-            let within = expected.deadline(deadline);
-            (expected.started_at.plus(within) < scene.now).then_some((broker, deadline, within))
-        });
-        let Some((broker, deadline, within)) = late else { return Ok(()) };
-        let names = || deadline.kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
-        scene.fail("L2", None, format!("{broker} was not reported as {} within {:?}", names(), within))
+        let late = self
+            .expected_findings
+            .iter()
+            .find_map(|(broker, expected)| {
+                let deadline = expected.deadlines.first()?;
+                let within = expected.deadline(deadline);
+                (expected.started_at.plus(within) < scene.now).then_some((broker, deadline, within))
+            });
+        let Some((broker, deadline, within)) = late else {
+            return Ok(());
+        };
+        let names = || {
+            deadline
+                .kinds
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" or ")
+        };
+        scene.fail(
+            "L2",
+            None,
+            format!(
+                "{broker} was not reported as {} within {:?}",
+                names(),
+                within
+            ),
+        )
     }
 
     /// Updates the local health scores, and drops findings that have no deadline any more.
     fn update_expected_findings(&mut self, scene: Scene<'_>, local_health: TrioLocalHealth) {
-        let first_fault_at = self.expected_findings.values().map(|expected| expected.started_at).min();
+        let first_fault_at = self
+            .expected_findings
+            .values()
+            .map(|expected| expected.started_at)
+            .min();
         let is_disturbed = first_fault_at.is_some_and(|at| self.is_disturbed_since(at));
         self.expected_findings.retain(|broker, expected| {
             expected.update_local_health(local_health);
-            let next =
-                |kind: FindingKind| expected.deadlines.first().is_some_and(|deadline| deadline.kinds.contains(&kind));
+            let next = |kind: FindingKind| {
+                expected
+                    .deadlines
+                    .first()
+                    .is_some_and(|deadline| deadline.kinds.contains(&kind))
+            };
             // If the trio itself had a fault since, L1 sets the time limits.
             let undisturbed = scene.fault_history.trio_changed_at < expected.started_at;
             // Once Kafka has fenced the broker, a warning about its lag is no longer needed.
             let needs_no_warning = next(FindingKind::MetadataLagging) && !is_active(scene, *broker);
-            let may_go_unreported = next(FindingKind::ConflictingViews) && !local_health.all_nodes_vote();
+            let may_go_unreported =
+                next(FindingKind::ConflictingViews) && !local_health.all_nodes_vote();
             // Tanist reports nothing about a broker in maintenance.
             let is_ignored = self.maintenance.contains_key(broker);
             // New leaders are a harmless reason for the signs of a gray failure.
-            let is_gray = expected.deadlines.iter().flat_map(|deadline| deadline.kinds).all(|kind| kind.is_gray());
+            let is_gray = expected
+                .deadlines
+                .iter()
+                .flat_map(|deadline| deadline.kinds)
+                .all(|kind| kind.is_gray());
             let undisturbed = undisturbed && !(is_gray && is_disturbed);
             if next(FindingKind::FollowersCutOff) && has_lost_all_followers(scene, *broker) {
                 return false;
@@ -179,7 +273,11 @@ impl Checks {
             if next(FindingKind::SlowFollower) && was_dropped_by_kafka_first(scene, *broker) {
                 return false;
             }
-            undisturbed && !is_ignored && local_health.quorum_votes() && !needs_no_warning && !may_go_unreported
+            undisturbed
+                && !is_ignored
+                && local_health.quorum_votes()
+                && !needs_no_warning
+                && !may_go_unreported
         });
     }
 
@@ -189,20 +287,39 @@ impl Checks {
             return Ok(());
         }
         self.count_check("L4");
-        // A plan is open until the brokers show its result. Metadata stays late if the delay ends after it was written.
-        let late = self.metadata_delay_of_open_intents.max(scene.kafka.truth().metadata_delay_max());
+        // A plan is open until the brokers show its result. Metadata stays late if the delay ends
+        // after it was written.
+        let late = self
+            .metadata_delay_of_open_intents
+            .max(scene.kafka.truth().metadata_delay_max());
         self.metadata_delay_of_open_intents = late;
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
-            Some((_, Plan { origin: Origin::Change { .. }, .. })) => CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late),
+            Some((
+                _,
+                Plan {
+                    origin: Origin::Change { .. },
+                    ..
+                },
+            )) => CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late),
             _ => INTENT_OPEN_MAX,
         };
-        let old = self.open_intents.iter().find(|(digest, since)| open_max(digest) < scene.now.since(**since));
-        let Some((digest, since)) = old else { return Ok(()) };
-        // This limit does not depend on Kafka's health: a plan that cannot be read back ends with an unknown outcome.
+        let old = self
+            .open_intents
+            .iter()
+            .find(|(digest, since)| open_max(digest) < scene.now.since(**since));
+        let Some((digest, since)) = old else {
+            return Ok(());
+        };
+        // This limit does not depend on Kafka's health: a plan that cannot be read back ends with
+        // an unknown outcome.
         if !self.quorum_healthy_for(scene, open_max(digest)) {
             return Ok(());
         }
-        let what = format!("{} has been open for {:?}", digest.short(), scene.now.since(*since));
+        let what = format!(
+            "{} has been open for {:?}",
+            digest.short(),
+            scene.now.since(*since)
+        );
         scene.fail("L4", None, what)
     }
 
@@ -212,14 +329,17 @@ impl Checks {
         let found = lost.len().saturating_add(unread.len());
         if self.losses_reported < found {
             self.losses_reported = found;
-            let newest = lost.last().map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
+            let newest = lost
+                .last()
+                .map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
             let newest = newest.or_else(|| unread.last().map(ToString::to_string));
             return scene.fail("S3", None, newest.unwrap_or_default());
         }
         Ok(())
     }
 
-    /// Lets the partition of a failed trial return once more, because a proof has cleared its broker.
+    /// Lets the partition of a failed trial return once more, because a proof has cleared its
+    /// broker.
     pub(super) fn allow_failback_after_proof(&mut self, cleared: Option<IncidentId>) {
         for ((incident, _), moved) in &mut self.move_counts {
             if Some(*incident) == cleared && moved.was_taken_back {
@@ -242,7 +362,9 @@ impl Checks {
         let (count, most) = match origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
-            Origin::Undo { by: Actor::Tanist, .. } => {
+            Origin::Undo {
+                by: Actor::Tanist, ..
+            } => {
                 moved.was_taken_back = true;
                 return Ok(());
             }
@@ -255,65 +377,105 @@ impl Checks {
             return scene.fail(
                 "L6",
                 None,
-                format!("incident {incident} moved {partition} {count} times, but at most {most} are allowed"),
+                format!(
+                    "incident {incident} moved {partition} {count} times, but at most {most} are \
+                     allowed"
+                ),
             );
         }
         Ok(())
     }
 
-    /// Returns how many faults an incident is about: the first one, and each new fault of the broker until it is
-    /// closed.
+    /// Returns how many faults an incident is about: the first one, and each new fault of the
+    /// broker until it is closed.
     fn incident_fault_count(&self, scene: Scene<'_>, incident: IncidentId) -> u32 {
-        let Some((broker, before)) = self.incident_faults.get(&incident) else { return 1 };
-        fault_count(scene, *broker).saturating_sub(*before).saturating_add(1)
+        let Some((broker, before)) = self.incident_faults.get(&incident) else {
+            return 1;
+        };
+        fault_count(scene, *broker)
+            .saturating_sub(*before)
+            .saturating_add(1)
     }
 
-    /// Returns a plan, incident or change that is still open although everything has been healthy for a while.
+    /// Returns a plan, incident or change that is still open although everything has been healthy
+    /// for a while.
     pub(crate) fn unfinished(&self, scene: Scene<'_>) -> Option<Violation> {
         let open = self.open_intents.iter().next().and_then(|(digest, since)| {
-            scene.violation("L4", format!("{} has been open for {:?}", digest.short(), scene.now.since(*since)))
+            scene.violation(
+                "L4",
+                format!(
+                    "{} has been open for {:?}",
+                    digest.short(),
+                    scene.now.since(*since)
+                ),
+            )
         });
         if open.is_some() {
             return open;
         }
         let core = scene.reachable_nodes();
-        let leader =
-            self.leading.iter().filter(|(id, _)| core.contains(id)).max_by_key(|(_, term)| **term).map(|(id, _)| id);
+        let leader = self
+            .leading
+            .iter()
+            .filter(|(id, _)| core.contains(id))
+            .max_by_key(|(_, term)| **term)
+            .map(|(id, _)| id);
         let Some(state) = leader.and_then(|id| scene.state_of(*id)) else {
             return scene.violation("L1", "no Tanist node leads".to_owned());
         };
-        let mut open =
-            state.incidents.iter().filter(|(_, incident)| !needs_unclean_election(scene, incident.finding.broker));
+        let mut open = state
+            .incidents
+            .iter()
+            .filter(|(_, incident)| !needs_unclean_election(scene, incident.finding.broker));
         let incident = open.next().and_then(|(id, incident)| {
-            let what = format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
+            let what = format!(
+                "incident {id} ({} of {}) stays open",
+                incident.finding.kind, incident.finding.broker
+            );
             scene.violation("L3", what)
         });
-        incident.or_else(|| Self::unfinished_change(scene, state)).or_else(|| self.missing_replica(scene))
+        incident
+            .or_else(|| Self::unfinished_change(scene, state))
+            .or_else(|| self.missing_replica(scene))
     }
 }
 
-/// Returns whether Kafka has shrunk an ISR to this leader. With `replica.lag.time.max.ms=5000`, that can happen before Tanist knows
-/// the cause. No failover is possible then, and people get the page about the partitions.
+/// Returns whether Kafka has shrunk an ISR to this leader. With `replica.lag.time.max.ms=5000`,
+/// that can happen before Tanist knows the cause. No failover is possible then, and people get the
+/// page about the partitions.
 fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
     let truth = scene.kafka.truth();
-    truth.replica_lag_max() <= Duration::from_secs(5) && truth.partitions().any(|id| truth.isr(id) == Some(&[leader]))
+    truth.replica_lag_max() <= Duration::from_secs(5)
+        && truth
+            .partitions()
+            .any(|id| truth.isr(id) == Some(&[leader]))
 }
 
-/// Returns whether a leader with `replica.lag.time.max.ms=5000` has dropped this follower by itself. That is as fast as Tanist.
+/// Returns whether a leader with `replica.lag.time.max.ms=5000` has dropped this follower by
+/// itself. That is as fast as Tanist.
 fn was_dropped_by_kafka_first(scene: Scene<'_>, follower: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     let mut partitions = truth.partitions().filter_map(|id| truth.partition(id));
     truth.replica_lag_max() <= Duration::from_secs(5)
-        && partitions.any(|partition| partition.replicas.contains(&follower) && !partition.isr.contains(&follower))
+        && partitions.any(|partition| {
+            partition.replicas.contains(&follower) && !partition.isr.contains(&follower)
+        })
 }
 
-/// Returns whether a partition of this broker has no leader, and only former replicas in its ELR. Kafka then never elects one by
-/// itself (`docs/kafka-behaviour.md`), so the broker cannot get in sync.
+/// Returns whether a partition of this broker has no leader, and only former replicas in its ELR.
+/// Kafka then never elects one by itself (`docs/kafka-behaviour.md`), so the broker cannot get in
+/// sync.
 fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
-    truth.partitions().filter_map(|id| truth.partition(id)).any(|partition| {
-        let is_stuck =
-            !partition.elr.is_empty() && !partition.elr.iter().any(|member| partition.replicas.contains(member));
-        partition.leader.is_none() && is_stuck && partition.replicas.contains(&broker)
-    })
+    truth
+        .partitions()
+        .filter_map(|id| truth.partition(id))
+        .any(|partition| {
+            let is_stuck = !partition.elr.is_empty()
+                && !partition
+                    .elr
+                    .iter()
+                    .any(|member| partition.replicas.contains(member));
+            partition.leader.is_none() && is_stuck && partition.replicas.contains(&broker)
+        })
 }

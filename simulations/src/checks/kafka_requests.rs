@@ -1,8 +1,8 @@
-//! Compares each request with Kafka's real state when it is sent: new leaders must be in sync, and taking out a healthy
-//! broker must not block writes.
+//! Compares each request with Kafka's real state when it is sent: new leaders must be in sync, and
+//! taking out a healthy broker must not block writes.
 //!
-//! The checks allow for delays. Tanist may act on state that was true, or that a broker still reported, when the
-//! actuator received the step.
+//! The checks allow for delays. Tanist may act on state that was true, or that a broker still
+//! reported, when the actuator received the step.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,24 +35,44 @@ impl Checks {
         node: NodeId,
         sent: SentRequest<'_>,
     ) -> Result<(), Violation> {
-        let step = sent.permit.plan.steps.iter().find(|step| step.number == sent.step);
+        let step = sent
+            .permit
+            .plan
+            .steps
+            .iter()
+            .find(|step| step.number == sent.step);
         if let Some(Action::Change(change)) = step.map(|step| &step.action) {
             return self.check_requested_change(scene, node, change, sent);
         }
         match sent.request {
-            Request::UnregisterBroker(broker) => self.check_unregistration(scene, node, *broker, sent.permit),
+            Request::UnregisterBroker(broker) => {
+                self.check_unregistration(scene, node, *broker, sent.permit)
+            }
             Request::Reassign { .. } | Request::ElectLeaders { .. } => {
-                if let (Some(Action::RemoveFromIsr { broker, moves }), Request::Reassign { reassignments, .. }) =
-                    (step.map(|step| &step.action), sent.request)
+                if let (
+                    Some(Action::RemoveFromIsr { broker, moves }),
+                    Request::Reassign { reassignments, .. },
+                ) = (step.map(|step| &step.action), sent.request)
                 {
-                    self.check_removal(scene, node, *broker, moves, reassignments, sent.step_started_at)?;
+                    self.check_removal(
+                        scene,
+                        node,
+                        *broker,
+                        moves,
+                        reassignments,
+                        sent.step_started_at,
+                    )?;
                 }
                 self.check_leaders_in_sync(scene, node, sent)?;
                 self.check_leaders_follow_metadata(scene, node, sent)
             }
-            Request::AlterSettings(_) | Request::CreatePartitions { .. } | Request::CreateTopic(_) => {
-                scene.fail("S2", Some(node), "changes a topic or settings without a requested change".to_owned())
-            }
+            Request::AlterSettings(_)
+            | Request::CreatePartitions { .. }
+            | Request::CreateTopic(_) => scene.fail(
+                "S2",
+                Some(node),
+                "changes a topic or settings without a requested change".to_owned(),
+            ),
             _ => Ok(()),
         }
     }
@@ -70,11 +90,18 @@ impl Checks {
             return self.check_replicas_kept(scene, node, sent, change);
         }
         let short = sent.permit.digest.short();
-        scene.fail("S2", Some(node), format!("sends a request that step {} of {short} does not name", sent.step))
+        scene.fail(
+            "S2",
+            Some(node),
+            format!(
+                "sends a request that step {} of {short} does not name",
+                sent.step
+            ),
+        )
     }
 
-    /// Checks that new leaders are in sync. The actuator checks this again before the write. If the ISR is empty,
-    /// eligible leader replicas count.
+    /// Checks that new leaders are in sync. The actuator checks this again before the write. If the
+    /// ISR is empty, eligible leader replicas count.
     fn check_leaders_in_sync(
         &mut self,
         scene: Scene<'_>,
@@ -83,17 +110,28 @@ impl Checks {
     ) -> Result<(), Violation> {
         self.count_check("7");
         let truth = scene.kafka.truth();
-        let step = sent.permit.plan.steps.iter().find(|step| step.number == sent.step);
+        let step = sent
+            .permit
+            .plan
+            .steps
+            .iter()
+            .find(|step| step.number == sent.step);
         let all = new_leaders(sent.request, step);
-        let lagging = all.into_iter().find(|(id, target)| !truth.was_in_sync(*id, *target, sent.step_started_at));
+        let lagging = all
+            .into_iter()
+            .find(|(id, target)| !truth.was_in_sync(*id, *target, sent.step_started_at));
         lagging.map_or(Ok(()), |(id, target)| {
-            scene.fail("7", Some(node), format!("makes {target} the leader of {id}, but it is not in sync"))
+            scene.fail(
+                "7",
+                Some(node),
+                format!("makes {target} the leader of {id}, but it is not in sync"),
+            )
         })
     }
 
-    /// Checks that new leaders have read the metadata log recently: a broker with a stalled disk answers pings but
-    /// cannot serve clients. Plans of operators are exempt, and so are plans while something else is wrong, as Tanist
-    /// may then not know.
+    /// Checks that new leaders have read the metadata log recently: a broker with a stalled disk
+    /// answers pings but cannot serve clients. Plans of operators are exempt, and so are plans
+    /// while something else is wrong, as Tanist may then not know.
     fn check_leaders_follow_metadata(
         &mut self,
         scene: Scene<'_>,
@@ -102,39 +140,63 @@ impl Checks {
     ) -> Result<(), Violation> {
         self.count_check("7");
         let origin = &sent.permit.plan.origin;
-        let (Origin::Finding { broker: at_fault, .. } | Origin::Failback { broker: at_fault, .. }) = origin else {
+        let (Origin::Finding {
+            broker: at_fault, ..
+        }
+        | Origin::Failback {
+            broker: at_fault, ..
+        }) = origin
+        else {
             return Ok(());
         };
         let truth = scene.kafka.truth();
-        let data_age_max = METADATA_LAG_AGE_MAX + scene.policy.limits.report_age_max + PLAN_VALID_FOR + ANSWER_TIMEOUT;
+        let data_age_max = METADATA_LAG_AGE_MAX
+            + scene.policy.limits.report_age_max
+            + PLAN_VALID_FOR
+            + ANSWER_TIMEOUT;
         let brokers: Vec<BrokerId> = truth.registrations().keys().copied().collect();
         let was_known = |target: BrokerId| {
-            let mut others = brokers.iter().filter(|broker| **broker != target && *broker != at_fault);
+            let mut others = brokers
+                .iter()
+                .filter(|broker| **broker != target && *broker != at_fault);
             let (faults, now) = (&scene.fault_history, scene.now);
             scene.trio_healthy_for(data_age_max)
                 && others.clone().next().is_some()
                 && others.all(|broker| {
-                    truth.reading_metadata_for(*broker).is_some_and(|reads| data_age_max <= reads)
+                    truth
+                        .reading_metadata_for(*broker)
+                        .is_some_and(|reads| data_age_max <= reads)
                         && faults.is_quiet_for(*broker, now, data_age_max)
                 })
         };
-        let step = sent.permit.plan.steps.iter().find(|step| step.number == sent.step);
+        let step = sent
+            .permit
+            .plan
+            .steps
+            .iter()
+            .find(|step| step.number == sent.step);
         // The actuator does not check this again, so add the time since it received the step.
         let step_age = scene.now.since(sent.step_started_at);
         let is_lagging = |target: BrokerId| {
-            truth.not_reading_metadata_for(target).is_some_and(|lag| data_age_max.saturating_add(step_age) < lag)
+            truth
+                .not_reading_metadata_for(target)
+                .is_some_and(|lag| data_age_max.saturating_add(step_age) < lag)
         };
-        let bad =
-            new_leaders(sent.request, step).into_iter().find(|(_, target)| is_lagging(*target) && was_known(*target));
+        let bad = new_leaders(sent.request, step)
+            .into_iter()
+            .find(|(_, target)| is_lagging(*target) && was_known(*target));
         bad.map_or(Ok(()), |(id, target)| {
-            let what =
-                format!("makes {target} the leader of {id}, but it has not read the metadata log for {data_age_max:?}");
+            let what = format!(
+                "makes {target} the leader of {id}, but it has not read the metadata log for \
+                 {data_age_max:?}"
+            );
             scene.fail("7", Some(node), what)
         })
     }
 
-    /// Checks that the request names each partition three times: first with all other replicas, which must be in sync, then
-    /// with all replicas in two different orders. Otherwise Kafka would wait for the failed broker, or drop replicas.
+    /// Checks that the request names each partition three times: first with all other replicas,
+    /// which must be in sync, then with all replicas in two different orders. Otherwise Kafka would
+    /// wait for the failed broker, or drop replicas.
     fn check_removal(
         &mut self,
         scene: Scene<'_>,
@@ -147,40 +209,54 @@ impl Checks {
         self.count_check("8");
         let truth = scene.kafka.truth();
         for entries in reassignments.chunk_by(|one, next| one.partition == next.partition) {
-            let Some(id) = entries.first().map(|entry| entry.partition) else { continue };
+            let Some(id) = entries.first().map(|entry| entry.partition) else {
+                continue;
+            };
             let planned = moves.iter().find(|moved| moved.partitions.contains(&id));
-            let lists: Vec<&[BrokerId]> = entries.iter().filter_map(|entry| entry.replicas.as_deref()).collect();
+            let lists: Vec<&[BrokerId]> = entries
+                .iter()
+                .filter_map(|entry| entry.replicas.as_deref())
+                .collect();
             let is_right = match (planned, lists.as_slice()) {
                 // Stops a reassignment that this request has started.
                 (Some(_), []) => continue,
-                // Kafka has refused the request, and an ordinary reorder follows. It keeps every replica.
+                // Kafka has refused the request, and an ordinary reorder follows. It keeps every
+                // replica.
                 (Some(planned), [all]) if *all == planned.new_replicas => continue,
                 (Some(planned), [in_sync, other, all]) => {
                     *all == planned.new_replicas
                         && other != all
                         && has_same_brokers(other, all)
                         && has_same_brokers(&[in_sync, &[broker][..]].concat(), all)
-                        && in_sync.iter().all(|member| truth.was_in_sync(id, *member, step_started_at))
+                        && in_sync
+                            .iter()
+                            .all(|member| truth.was_in_sync(id, *member, step_started_at))
                 }
                 _ => false,
             };
             if !is_right {
-                scene.fail("8", Some(node), format!("may drop {broker} from the replicas of {id}: {lists:?}"))?;
+                scene.fail(
+                    "8",
+                    Some(node),
+                    format!("may drop {broker} from the replicas of {id}: {lists:?}"),
+                )?;
             }
             let needs_broker = truth
                 .isr(id)
                 .zip(truth.min_isr(id))
                 .is_some_and(|(isr, min_isr)| isr.contains(&broker) && isr.len() <= min_isr);
             if needs_broker && would_stay_active(scene, broker) {
-                let what = format!("takes {broker}, which is healthy, out of the ISR of {id}, which needs it");
+                let what = format!(
+                    "takes {broker}, which is healthy, out of the ISR of {id}, which needs it"
+                );
                 scene.fail("8", Some(node), what)?;
             }
         }
         Ok(())
     }
 
-    /// Checks that the broker is still the one that the plan means. Kafka does not compare broker epochs here, so a
-    /// broker that has restarted and is healthy must not be unregistered.
+    /// Checks that the broker is still the one that the plan means. Kafka does not compare broker
+    /// epochs here, so a broker that has restarted and is healthy must not be unregistered.
     fn check_unregistration(
         &mut self,
         scene: Scene<'_>,
@@ -189,34 +265,53 @@ impl Checks {
         permit: &SendPermit,
     ) -> Result<(), Violation> {
         self.count_check("8");
-        if !permit.plan.steps.iter().any(|step| step.action == Action::Unregister { broker }) {
+        if !permit
+            .plan
+            .steps
+            .iter()
+            .any(|step| step.action == Action::Unregister { broker })
+        {
             let short = permit.digest.short();
-            scene.fail("8", Some(node), format!("unregisters {broker}, which plan {short} does not name"))?;
+            scene.fail(
+                "8",
+                Some(node),
+                format!("unregisters {broker}, which plan {short} does not name"),
+            )?;
         }
         check_min_isr_kept(scene, node, broker, "unregisters")
     }
 }
 
-/// Checks that no partition falls below `min.insync.replicas` because a healthy broker is taken out. If the broker is
-/// dead, hung or cut off from the controllers, Kafka's own fencing would have the same effect.
-fn check_min_isr_kept(scene: Scene<'_>, node: NodeId, broker: BrokerId, does: &str) -> Result<(), Violation> {
+/// Checks that no partition falls below `min.insync.replicas` because a healthy broker is taken
+/// out. If the broker is dead, hung or cut off from the controllers, Kafka's own fencing would have
+/// the same effect.
+fn check_min_isr_kept(
+    scene: Scene<'_>,
+    node: NodeId,
+    broker: BrokerId,
+    does: &str,
+) -> Result<(), Violation> {
     if !would_stay_active(scene, broker) {
         return Ok(());
     }
     let truth = scene.kafka.truth();
     let short = truth.partitions().find(|id| {
-        let Some((isr, min_isr)) = truth.isr(*id).zip(truth.min_isr(*id)) else { return false };
+        let Some((isr, min_isr)) = truth.isr(*id).zip(truth.min_isr(*id)) else {
+            return false;
+        };
         isr.contains(&broker) && isr.len() <= min_isr
     });
-    let what = |id| format!("{does} {broker}, which is healthy; {id} then has too few in-sync replicas");
+    let what =
+        |id| format!("{does} {broker}, which is healthy; {id} then has too few in-sync replicas");
     short.map_or(Ok(()), |id| scene.fail("8", Some(node), what(id)))
 }
 
-/// Returns whether Kafka would keep the broker active: it runs, and it has read the metadata log for so long that
-/// Tanist cannot have current data that says otherwise. This is the sum of all ages that such data may have.
+/// Returns whether Kafka would keep the broker active: it runs, and it has read the metadata log
+/// for so long that Tanist cannot have current data that says otherwise. This is the sum of all
+/// ages that such data may have.
 ///
-/// A new active controller resets this time, as all brokers have to find it first. If the trio has had a fault, a slow
-/// process, disk or link may delay data up to [`AFTEREFFECTS_MAX`].
+/// A new active controller resets this time, as all brokers have to find it first. If the trio has
+/// had a fault, a slow process, disk or link may delay data up to [`AFTEREFFECTS_MAX`].
 fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
     let (truth, policy) = (scene.kafka.truth(), scene.policy);
     let ages = [
@@ -226,9 +321,18 @@ fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
         PLAN_VALID_FOR,
         ANSWER_TIMEOUT,
     ];
-    let data_age_max = ages.into_iter().fold(Duration::ZERO, Duration::saturating_add);
-    let span = if scene.trio_healthy_for(data_age_max) { data_age_max } else { data_age_max.max(AFTEREFFECTS_MAX) };
-    truth.is_operational(broker) && truth.reading_metadata_for(broker).is_some_and(|reads| span <= reads)
+    let data_age_max = ages
+        .into_iter()
+        .fold(Duration::ZERO, Duration::saturating_add);
+    let span = if scene.trio_healthy_for(data_age_max) {
+        data_age_max
+    } else {
+        data_age_max.max(AFTEREFFECTS_MAX)
+    };
+    truth.is_operational(broker)
+        && truth
+            .reading_metadata_for(broker)
+            .is_some_and(|reads| span <= reads)
 }
 
 fn is_named(request: &Request, change: &ChangeStep) -> bool {
@@ -237,20 +341,37 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
             let is_same = |sent: &Reassignment, other: &ReplicaChange| {
                 sent.partition == other.partition && sent.replicas.as_ref() == Some(&other.to)
             };
-            reassignments.iter().all(|sent| partitions.iter().any(|other| is_same(sent, other)))
+            reassignments
+                .iter()
+                .all(|sent| partitions.iter().any(|other| is_same(sent, other)))
         }
-        (ChangeStep::CancelReassignments { partitions }, Request::Reassign { reassignments, .. }) => {
-            reassignments.iter().all(|sent| sent.replicas.is_none() && partitions.contains(&sent.partition))
-        }
+        (
+            ChangeStep::CancelReassignments { partitions },
+            Request::Reassign { reassignments, .. },
+        ) => reassignments
+            .iter()
+            .all(|sent| sent.replicas.is_none() && partitions.contains(&sent.partition)),
         (ChangeStep::ChangeSettings { settings }, Request::AlterSettings(sent)) => {
-            let mut sent = sent.iter().flat_map(|(owner, values)| values.iter().map(move |value| (owner, value)));
+            let mut sent = sent
+                .iter()
+                .flat_map(|(owner, values)| values.iter().map(move |value| (owner, value)));
             sent.all(|(owner, (name, value))| {
-                settings.iter().any(|setting| (&setting.owner, &setting.name, &setting.to) == (owner, name, value))
+                settings.iter().any(|setting| {
+                    (&setting.owner, &setting.name, &setting.to) == (owner, name, value)
+                })
             })
         }
         (
-            ChangeStep::AddPartitions { topic, existing, replicas },
-            Request::CreatePartitions { topic: sent_topic, existing: sent_existing, replicas: sent_replicas },
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            },
+            Request::CreatePartitions {
+                topic: sent_topic,
+                existing: sent_existing,
+                replicas: sent_replicas,
+            },
         ) => (topic, existing, replicas) == (sent_topic, sent_existing, sent_replicas),
         (ChangeStep::CreateTopic(planned), Request::CreateTopic(sent)) => planned == sent,
         _ => false,
@@ -260,7 +381,9 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
 /// Returns the partitions in a request that get a new leader, according to the step.
 fn new_leaders(request: &Request, step: Option<&Step>) -> Vec<(PartitionId, BrokerId)> {
     let asked: BTreeSet<PartitionId> = match request {
-        Request::Reassign { reassignments, .. } => reassignments.iter().map(|sent| sent.partition).collect(),
+        Request::Reassign { reassignments, .. } => {
+            reassignments.iter().map(|sent| sent.partition).collect()
+        }
         Request::ElectLeaders { partitions, .. } => partitions.iter().copied().collect(),
         _ => return Vec::new(),
     };
@@ -293,7 +416,8 @@ mod tests {
 
     const ONE: BrokerId = BrokerId(1);
 
-    /// A partition with three replicas and `min.insync.replicas=2`, after half a minute without faults.
+    /// A partition with three replicas and `min.insync.replicas=2`, after half a minute without
+    /// faults.
     struct TestCluster {
         kafka: Kafka,
         now: Timestamp,
@@ -302,8 +426,15 @@ mod tests {
 
     impl TestCluster {
         fn new() -> Self {
-            let kafka = Kafka::new(&ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 1, 3), 1);
-            let mut cluster = Self { kafka, now: Timestamp(0), troubles: FaultHistory::default() };
+            let kafka = Kafka::new(
+                &ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 1, 3),
+                1,
+            );
+            let mut cluster = Self {
+                kafka,
+                now: Timestamp(0),
+                troubles: FaultHistory::default(),
+            };
             cluster.run(30);
             cluster
         }
@@ -314,7 +445,9 @@ mod tests {
         }
 
         fn strike(&mut self, fault: &str, seconds: u64) {
-            self.kafka.inject(self.now, &fault.parse().unwrap()).unwrap();
+            self.kafka
+                .inject(self.now, &fault.parse().unwrap())
+                .unwrap();
             self.run(seconds);
         }
 
@@ -324,19 +457,33 @@ mod tests {
         }
 
         /// Returns the invariant that a request violates if it is sent for a plan with one step.
-        fn denied(&self, action: Action, request: &Request, since: Timestamp) -> Option<&'static str> {
+        fn denied(
+            &self,
+            action: Action,
+            request: &Request,
+            since: Timestamp,
+        ) -> Option<&'static str> {
             let plan = Plan {
                 parent: None,
                 also_failed: [].into(),
-                origin: Origin::Finding { kind: FindingKind::BrokerCrashed, broker: ONE },
+                origin: Origin::Finding {
+                    kind: FindingKind::BrokerCrashed,
+                    broker: ONE,
+                },
                 risk: Risk::Reversible,
-                steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
+                steps: vec![Step {
+                    number: 1,
+                    when: StepCondition::Immediately,
+                    action,
+                    preconditions: Vec::new(),
+                }],
                 undo: Vec::new(),
                 records_at_risk: Vec::new(),
                 left_in_isr: Vec::new(),
                 choices: Vec::new(),
             };
-            let permit = SendPermit::new(RecordIndex(1), Term(1), self.now, Digest::default(), &plan);
+            let permit =
+                SendPermit::new(RecordIndex(1), Term(1), self.now, Digest::default(), &plan);
             let scene = Scene {
                 now: self.now,
                 machines: &BTreeMap::new(),
@@ -348,36 +495,83 @@ mod tests {
                 inbox: &Inbox::default(),
                 muted: None,
             };
-            let sent = SentRequest { request, permit: &permit, step: 1, step_started_at: since };
-            Checks::default().check_request(scene, NodeId(1), sent).err().map(|violation| violation.invariant)
+            let sent = SentRequest {
+                request,
+                permit: &permit,
+                step: 1,
+                step_started_at: since,
+            };
+            Checks::default()
+                .check_request(scene, NodeId(1), sent)
+                .err()
+                .map(|violation| violation.invariant)
         }
 
         fn unregistered(&self, planned: BrokerId) -> Option<&'static str> {
-            self.denied(Action::Unregister { broker: planned }, &Request::UnregisterBroker(ONE), self.now)
+            self.denied(
+                Action::Unregister { broker: planned },
+                &Request::UnregisterBroker(ONE),
+                self.now,
+            )
         }
 
-        /// Returns the invariant that a request violates if it takes broker 1 out of the ISR with these lists.
+        /// Returns the invariant that a request violates if it takes broker 1 out of the ISR with
+        /// these lists.
         fn removed(&self, lists: &[&[i32]]) -> Option<&'static str> {
             let partition = self.kafka.truth().partitions().next().unwrap();
-            let one = Move { partitions: [partition].into_iter().collect(), ..moved([0, 0], [2, 3, 1]) };
+            let one = Move {
+                partitions: [partition].into_iter().collect(),
+                ..moved([0, 0], [2, 3, 1])
+            };
             let replicas = |list: &&[i32]| Some(list.iter().copied().map(BrokerId).collect());
-            let reassignments = lists.iter().map(|list| Reassignment { partition, replicas: replicas(list) }).collect();
-            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
-            self.denied(Action::RemoveFromIsr { broker: ONE, moves: vec![one] }, &request, self.now)
+            let reassignments = lists
+                .iter()
+                .map(|list| Reassignment {
+                    partition,
+                    replicas: replicas(list),
+                })
+                .collect();
+            let request = Request::Reassign {
+                reassignments,
+                factor_change: ReplicationFactorChange::Allowed,
+            };
+            self.denied(
+                Action::RemoveFromIsr {
+                    broker: ONE,
+                    moves: vec![one],
+                },
+                &request,
+                self.now,
+            )
         }
 
         fn put_first(&self, to: [i32; 3], since: Timestamp) -> Option<&'static str> {
             let partition = self.kafka.truth().partitions().next().unwrap();
-            let one = Move { partitions: [partition].into_iter().collect(), ..moved([0, 0], to) };
-            let order = Reassignment { partition, replicas: Some(to.map(BrokerId).to_vec()) };
-            let request =
-                Request::Reassign { reassignments: vec![order], factor_change: ReplicationFactorChange::Forbidden };
-            self.denied(Action::ReorderAndElect { moves: vec![one] }, &request, since)
+            let one = Move {
+                partitions: [partition].into_iter().collect(),
+                ..moved([0, 0], to)
+            };
+            let order = Reassignment {
+                partition,
+                replicas: Some(to.map(BrokerId).to_vec()),
+            };
+            let request = Request::Reassign {
+                reassignments: vec![order],
+                factor_change: ReplicationFactorChange::Forbidden,
+            };
+            self.denied(
+                Action::ReorderAndElect { moves: vec![one] },
+                &request,
+                since,
+            )
         }
     }
 
     fn id(number: i32) -> PartitionId {
-        PartitionId { topic: TopicId([1; 16]), number }
+        PartitionId {
+            topic: TopicId([1; 16]),
+            number,
+        }
     }
 
     fn moved(numbers: [i32; 2], to: [i32; 3]) -> Move {
@@ -395,24 +589,56 @@ mod tests {
     fn unregistering_a_healthy_broker_that_min_isr_needs_is_a_violation() {
         let (fine, wrong) = (None, Some("8"));
         let mut cluster = TestCluster::new();
-        assert_eq!(cluster.unregistered(ONE), fine, "three replicas are in sync");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            fine,
+            "three replicas are in sync"
+        );
         cluster.strike("kill b3", 15);
-        assert_eq!(cluster.unregistered(ONE), wrong, "one in-sync replica would be left, two are required");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            wrong,
+            "one in-sync replica would be left, two are required"
+        );
         cluster.strike("kill b2", 15);
-        assert_eq!(cluster.unregistered(ONE), wrong, "too few replicas are in sync already");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            wrong,
+            "too few replicas are in sync already"
+        );
         cluster.strike("client-cut b1", 1);
-        assert_eq!(cluster.unregistered(ONE), wrong, "only clients cannot reach it");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            wrong,
+            "only clients cannot reach it"
+        );
         cluster.strike("stop b1", 1);
         assert_eq!(cluster.unregistered(ONE), fine, "Kafka would fence it too");
         cluster.heal("stop b1", 5);
-        assert_eq!(cluster.unregistered(ONE), fine, "a node may still think that it lags");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            fine,
+            "a node may still think that it lags"
+        );
         cluster.run(10);
-        assert_eq!(cluster.unregistered(ONE), wrong, "all data about it must be new by now");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            wrong,
+            "all data about it must be new by now"
+        );
         cluster.troubles.trio_changed_at = cluster.now;
-        assert_eq!(cluster.unregistered(ONE), fine, "a slow node may still act on old data");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            fine,
+            "a slow node may still act on old data"
+        );
         cluster.run(12);
         cluster.troubles.trio_changed_at = cluster.now;
-        assert_eq!(cluster.unregistered(ONE), wrong, "old data is no excuse after a while");
+        assert_eq!(
+            cluster.unregistered(ONE),
+            wrong,
+            "old data is no excuse after a while"
+        );
     }
 
     #[test]
@@ -426,19 +652,44 @@ mod tests {
         let mut cluster = TestCluster::new();
         let (wrong, other) = (Some("8"), &[3, 1, 2][..]);
         assert_eq!(cluster.removed(&[&[2, 3], other, &[2, 3, 1]]), None);
-        assert_eq!(cluster.removed(&[&[2, 3]]), wrong, "the broker is not added again");
-        assert_eq!(cluster.removed(&[&[2, 3], &[2, 3, 1]]), wrong, "Kafka may have this order already");
-        assert_eq!(cluster.removed(&[&[2, 3], &[2, 3, 1], &[2, 3, 1]]), wrong, "both orders are the same");
-        assert_eq!(cluster.removed(&[&[2, 3], other, &[3, 2, 1]]), wrong, "not as planned");
+        assert_eq!(
+            cluster.removed(&[&[2, 3]]),
+            wrong,
+            "the broker is not added again"
+        );
+        assert_eq!(
+            cluster.removed(&[&[2, 3], &[2, 3, 1]]),
+            wrong,
+            "Kafka may have this order already"
+        );
+        assert_eq!(
+            cluster.removed(&[&[2, 3], &[2, 3, 1], &[2, 3, 1]]),
+            wrong,
+            "both orders are the same"
+        );
+        assert_eq!(
+            cluster.removed(&[&[2, 3], other, &[3, 2, 1]]),
+            wrong,
+            "not as planned"
+        );
         cluster.strike("kill b3", 15);
-        assert_eq!(cluster.removed(&[&[2, 3], other, &[2, 3, 1]]), wrong, "b3 is not in sync");
-        assert_eq!(cluster.removed(&[&[2], other, &[2, 3, 1]]), wrong, "a late request would remove two replicas");
+        assert_eq!(
+            cluster.removed(&[&[2, 3], other, &[2, 3, 1]]),
+            wrong,
+            "b3 is not in sync"
+        );
+        assert_eq!(
+            cluster.removed(&[&[2], other, &[2, 3, 1]]),
+            wrong,
+            "a late request would remove two replicas"
+        );
     }
 
     #[test]
     fn putting_an_unsynced_replica_first_is_a_violation() {
         let mut cluster = TestCluster::new();
-        // Another check looks at whether b2 reads the metadata log. A recent fault of the trio keeps it quiet here.
+        // Another check looks at whether b2 reads the metadata log. A recent fault of the trio
+        // keeps it quiet here.
         cluster.troubles.trio_changed_at = Timestamp(42_000_000);
         assert_eq!(cluster.put_first([2, 1, 3], cluster.now), None);
         // Kafka removes b2 from the ISR between 37 s and 41 s, when its session of 9 s has expired.
@@ -453,9 +704,19 @@ mod tests {
         let mut cluster = TestCluster::new();
         let elects = |cluster: &TestCluster| {
             let partition = cluster.kafka.truth().partitions().next().unwrap();
-            let one = Move { partitions: [partition].into_iter().collect(), ..moved([0, 0], [2, 3, 1]) };
-            let request = Request::ElectLeaders { kind: ElectionKind::Preferred, partitions: vec![partition] };
-            cluster.denied(Action::ReorderAndElect { moves: vec![one] }, &request, cluster.now)
+            let one = Move {
+                partitions: [partition].into_iter().collect(),
+                ..moved([0, 0], [2, 3, 1])
+            };
+            let request = Request::ElectLeaders {
+                kind: ElectionKind::Preferred,
+                partitions: vec![partition],
+            };
+            cluster.denied(
+                Action::ReorderAndElect { moves: vec![one] },
+                &request,
+                cluster.now,
+            )
         };
         assert_eq!(elects(&cluster), None);
         cluster.strike("disk-freeze b2", 4);
@@ -469,25 +730,59 @@ mod tests {
         let cluster = TestCluster::new();
         let partition = cluster.kafka.truth().partitions().next().unwrap();
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let change = ReplicaChange { partition, from: ids(&[1, 2, 3]), to: ids(&[4, 2, 3]) };
-        let reassign = Action::Change(ChangeStep::Reassign { partitions: vec![change] });
+        let change = ReplicaChange {
+            partition,
+            from: ids(&[1, 2, 3]),
+            to: ids(&[4, 2, 3]),
+        };
+        let reassign = Action::Change(ChangeStep::Reassign {
+            partitions: vec![change],
+        });
         let sends = |replicas: Option<Vec<BrokerId>>| {
-            let reassignments = vec![Reassignment { partition, replicas }];
-            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Forbidden };
+            let reassignments = vec![Reassignment {
+                partition,
+                replicas,
+            }];
+            let request = Request::Reassign {
+                reassignments,
+                factor_change: ReplicationFactorChange::Forbidden,
+            };
             cluster.denied(reassign.clone(), &request, cluster.now)
         };
-        assert_eq!(sends(Some(ids(&[4, 2, 3]))), None, "broker 4 gets a copy before it leads");
+        assert_eq!(
+            sends(Some(ids(&[4, 2, 3]))),
+            None,
+            "broker 4 gets a copy before it leads"
+        );
         assert_eq!(sends(Some(ids(&[4, 3, 2]))), Some("S2"));
         assert_eq!(sends(None), Some("S2"));
         let owner = SettingOwner::Topic(partition.topic);
         let (name, value) = ("retention.ms".to_owned(), Some("1000".to_owned()));
-        let setting = SettingChange { owner, name: name.clone(), from: None, to: value.clone() };
-        let change = Action::Change(ChangeStep::ChangeSettings { settings: vec![setting] });
-        let alter = |value| Request::AlterSettings([(owner, [(name.clone(), value)].into())].into());
-        assert_eq!(cluster.denied(change.clone(), &alter(value.clone()), cluster.now), None);
-        assert_eq!(cluster.denied(change, &alter(None), cluster.now), Some("S2"));
+        let setting = SettingChange {
+            owner,
+            name: name.clone(),
+            from: None,
+            to: value.clone(),
+        };
+        let change = Action::Change(ChangeStep::ChangeSettings {
+            settings: vec![setting],
+        });
+        let alter =
+            |value| Request::AlterSettings([(owner, [(name.clone(), value)].into())].into());
         assert_eq!(
-            cluster.denied(Action::ReorderAndElect { moves: Vec::new() }, &alter(value), cluster.now),
+            cluster.denied(change.clone(), &alter(value.clone()), cluster.now),
+            None
+        );
+        assert_eq!(
+            cluster.denied(change, &alter(None), cluster.now),
+            Some("S2")
+        );
+        assert_eq!(
+            cluster.denied(
+                Action::ReorderAndElect { moves: Vec::new() },
+                &alter(value),
+                cluster.now
+            ),
             Some("S2")
         );
     }
@@ -501,8 +796,14 @@ mod tests {
             action: Action::ReorderAndElect { moves },
             preconditions: Vec::new(),
         };
-        let request = Request::ElectLeaders { kind: ElectionKind::Preferred, partitions: vec![id(1), id(2)] };
-        assert_eq!(new_leaders(&request, Some(&step)), [(id(1), BrokerId(2)), (id(2), BrokerId(3))]);
+        let request = Request::ElectLeaders {
+            kind: ElectionKind::Preferred,
+            partitions: vec![id(1), id(2)],
+        };
+        assert_eq!(
+            new_leaders(&request, Some(&step)),
+            [(id(1), BrokerId(2)), (id(2), BrokerId(3))]
+        );
         assert!(new_leaders(&request, None).is_empty());
     }
 }

@@ -1,4 +1,5 @@
-//! Checks against the true state of the cluster that Tanist does not forget a fault, and does not harm a broker that works.
+//! Checks against the true state of the cluster that Tanist does not forget a fault, and does not
+//! harm a broker that works.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::plan::{Action, Origin, PlanDigest, Step};
 use tanist_model::time::Timestamp;
 
-/// How long a written partition may refuse writes without a plan or a page. Tanist gives a planned restart 50 s.
+/// How long a written partition may refuse writes without a plan or a page. Tanist gives a planned
+/// restart 50 s.
 const UNATTENDED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -28,7 +30,10 @@ impl FaultHistory {
     /// Notes which lasting faults a finding names.
     pub(crate) fn note_finding(&mut self, finding: &Finding, now: Timestamp) {
         for fault in &mut self.of_brokers {
-            if fault.broker == finding.broker && fault.ended_at.is_none() && is_named(fault.kind, finding.kind) {
+            if fault.broker == finding.broker
+                && fault.ended_at.is_none()
+                && is_named(fault.kind, finding.kind)
+            {
                 fault.reported_at.get_or_insert(now);
             }
         }
@@ -36,7 +41,10 @@ impl FaultHistory {
 }
 
 fn is_named(fault: FaultKind, finding: FindingKind) -> bool {
-    finding.needs_failover() && gray_deadlines(fault).iter().any(|deadline| deadline.kinds.contains(&finding))
+    finding.needs_failover()
+        && gray_deadlines(fault)
+            .iter()
+            .any(|deadline| deadline.kinds.contains(&finding))
 }
 
 impl Checks {
@@ -47,7 +55,9 @@ impl Checks {
         digest: PlanDigest,
         step: &Step,
     ) -> Result<(), Violation> {
-        let Some((_, plan)) = self.plans.get(&digest) else { return Ok(()) };
+        let Some((_, plan)) = self.plans.get(&digest) else {
+            return Ok(());
+        };
         let is_approved = self.approvals.contains_key(&digest);
         let returns_leadership = match &plan.origin {
             Origin::Failback { .. } => true,
@@ -64,7 +74,11 @@ impl Checks {
                 .get(&Some(broker))
                 .is_some_and(|at| scene.now.since(*at) < PLAN_VALID_FOR);
             if scene.kafka.truth().copies(broker) && !is_approved && !has_just_changed {
-                return scene.fail("S15", None, format!("{broker} is isolated although it is in an ISR and copies"));
+                return scene.fail(
+                    "S15",
+                    None,
+                    format!("{broker} is isolated although it is in an ISR and copies"),
+                );
             }
         }
         // The first step of a failback is the trial, which finds out whether the fault lasts.
@@ -73,7 +87,12 @@ impl Checks {
         }
 
         let truth = scene.kafka.truth();
-        for moved in step.action.moves().iter().filter(|moved| moved.leader != Some(moved.new_leader)) {
+        for moved in step
+            .action
+            .moves()
+            .iter()
+            .filter(|moved| moved.leader != Some(moved.new_leader))
+        {
             self.count_check("S14");
             let elected = moved.new_leader;
             if !cannot_lead(scene, elected) {
@@ -81,9 +100,13 @@ impl Checks {
             }
             for id in moved.partitions.iter().filter(|id| truth.is_written(*id)) {
                 let isr = truth.isr(id).unwrap_or_default();
-                if let Some(healthy) = isr.iter().find(|broker| self.is_beyond_doubt(scene, **broker)) {
+                if let Some(healthy) = isr
+                    .iter()
+                    .find(|broker| self.is_beyond_doubt(scene, **broker))
+                {
                     let what = format!(
-                        "elects {elected} for {id} although its reported fault lasts, and {healthy} is healthy"
+                        "elects {elected} for {id} although its reported fault lasts, and \
+                         {healthy} is healthy"
                     );
                     return scene.fail("S14", None, what);
                 }
@@ -94,10 +117,15 @@ impl Checks {
 
     /// Returns whether a broker is healthy, and Tanist has no reason to think otherwise.
     fn is_beyond_doubt(&self, scene: Scene<'_>, broker: BrokerId) -> bool {
-        let states = scene.machines.keys().filter_map(|node| scene.state_of(*node));
+        let states = scene
+            .machines
+            .keys()
+            .filter_map(|node| scene.state_of(*node));
         let mut incidents = states.flat_map(|state| state.incidents.values());
 
-        scene.fault_history.is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
+        scene
+            .fault_history
+            .is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
             && !self.maintenance.contains_key(&broker)
             && !incidents.any(|incident| incident.finding.broker == broker)
     }
@@ -106,15 +134,28 @@ impl Checks {
     pub(super) fn check_refused_writes(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
         let before = std::mem::take(&mut self.lasting_faults.unattended_since);
-        let is_paged = scene.inbox.active().any(|alert| alert.level == AlertLevel::Page);
+        let is_paged = scene
+            .inbox
+            .active()
+            .any(|alert| alert.level == AlertLevel::Page);
         if is_paged || !self.quorum_healthy_for(scene, Duration::ZERO) {
             return Ok(());
         }
 
-        for id in truth.write_outages(scene.now).map(|outage| outage.partition) {
-            let is_planned_work =
-                truth.replicas(id).unwrap_or_default().iter().any(|broker| self.maintenance.contains_key(broker));
-            if !truth.is_written(id) || is_planned_work || self.has_running_plan(id) || is_hidden(scene, id) {
+        for id in truth
+            .write_outages(scene.now)
+            .map(|outage| outage.partition)
+        {
+            let is_planned_work = truth
+                .replicas(id)
+                .unwrap_or_default()
+                .iter()
+                .any(|broker| self.maintenance.contains_key(broker));
+            if !truth.is_written(id)
+                || is_planned_work
+                || self.has_running_plan(id)
+                || is_hidden(scene, id)
+            {
                 continue;
             }
             self.count_check("L10");
@@ -124,7 +165,9 @@ impl Checks {
                 return scene.fail(
                     "L10",
                     None,
-                    format!("{id} has refused writes for {UNATTENDED_MAX:?} without a plan or a page"),
+                    format!(
+                        "{id} has refused writes for {UNATTENDED_MAX:?} without a plan or a page"
+                    ),
                 );
             }
         }
@@ -132,36 +175,60 @@ impl Checks {
     }
 
     fn has_running_plan(&self, id: PartitionId) -> bool {
-        let mut running = self.open_intents.keys().filter_map(|digest| self.plans.get(digest));
+        let mut running = self
+            .open_intents
+            .keys()
+            .filter_map(|digest| self.plans.get(digest));
         running.any(|(_, plan)| plan.partitions_in_undo().any(|planned| planned == id))
     }
 
     pub(super) fn note_leader_changes(&mut self, scene: Scene<'_>) {
         let truth = scene.kafka.truth();
-        let epochs = truth.partitions().filter_map(|id| truth.leader_epoch(id)).map(|epoch| i64::from(epoch.0)).sum();
+        let epochs = truth
+            .partitions()
+            .filter_map(|id| truth.leader_epoch(id))
+            .map(|epoch| i64::from(epoch.0))
+            .sum();
         if std::mem::replace(&mut self.lasting_faults.leader_epochs, epochs) != epochs {
             self.lasting_faults.leaders_changed_at = Some(scene.now);
         }
     }
 
-    /// Returns whether leaders have changed since this time, or people have ever requested a change. Both are harmless reasons
-    /// for the signs of a gray failure.
+    /// Returns whether leaders have changed since this time, or people have ever requested a
+    /// change. Both are harmless reasons for the signs of a gray failure.
     pub(crate) fn is_disturbed_since(&self, since: Timestamp) -> bool {
-        !self.changes.is_empty() || self.lasting_faults.leaders_changed_at.is_some_and(|at| at >= since)
+        !self.changes.is_empty()
+            || self
+                .lasting_faults
+                .leaders_changed_at
+                .is_some_and(|at| at >= since)
     }
 }
 
-/// Returns whether a broker still has a fault that Tanist reported before the plan. One that only fails to copy can lead.
+/// Returns whether a broker still has a fault that Tanist reported before the plan. One that only
+/// fails to copy can lead.
 fn cannot_lead(scene: Scene<'_>, broker: BrokerId) -> bool {
-    scene.fault_history.recent(broker, scene.now, Duration::ZERO).any(|fault| {
-        fault.kind != FaultKind::FetchFreeze && fault.reported_at.is_some_and(|at| scene.now.since(at) > PLAN_VALID_FOR)
-    })
+    scene
+        .fault_history
+        .recent(broker, scene.now, Duration::ZERO)
+        .any(|fault| {
+            fault.kind != FaultKind::FetchFreeze
+                && fault
+                    .reported_at
+                    .is_some_and(|at| scene.now.since(at) > PLAN_VALID_FOR)
+        })
 }
 
-/// Returns whether only clients cannot reach the leader of a partition, and Tanist has not found that out. It can only if the
-/// traffic shows it, and L2 demands the finding then.
+/// Returns whether only clients cannot reach the leader of a partition, and Tanist has not found
+/// that out. It can only if the traffic shows it, and L2 demands the finding then.
 fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
-    let Some(leader) = scene.kafka.truth().leader(id) else { return false };
-    let mut faults = scene.fault_history.recent(leader, scene.now, Duration::ZERO);
-    faults.any(|fault| is_named(fault.kind, FindingKind::ClientWritesStopped) && fault.reported_at.is_none())
+    let Some(leader) = scene.kafka.truth().leader(id) else {
+        return false;
+    };
+    let mut faults = scene
+        .fault_history
+        .recent(leader, scene.now, Duration::ZERO);
+    faults.any(|fault| {
+        is_named(fault.kind, FindingKind::ClientWritesStopped) && fault.reported_at.is_none()
+    })
 }

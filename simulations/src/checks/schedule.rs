@@ -1,11 +1,12 @@
 //! Decides when each check runs.
 //!
-//! A record, role change, step or request is checked at once. After each event of a node, the checks run that this
-//! event can affect. Lost records (S3) and replicas (S10) are also checked after each event of Kafka. Replicated state (S7, 10) is checked
-//! on nodes that have applied more of the Raft log.
+//! A record, role change, step or request is checked at once. After each event of a node, the
+//! checks run that this event can affect. Lost records (S3) and replicas (S10) are also checked
+//! after each event of Kafka. Replicated state (S7, 10) is checked on nodes that have applied more
+//! of the Raft log.
 //!
-//! Sizes (S8) are checked every [`SAMPLE_INTERVAL`], because counting everything takes long. A leak is still there at
-//! the next check.
+//! Sizes (S8) are checked every [`SAMPLE_INTERVAL`], because counting everything takes long. A leak
+//! is still there at the next check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,31 +34,48 @@ impl CheckSchedule {
     }
 
     /// Returns the longest time for which inputs may have waited for a node. `None` if none wait.
-    pub(super) fn backlog_age(&mut self, node: NodeId, now: Timestamp, waiting: usize) -> Option<Duration> {
+    pub(super) fn backlog_age(
+        &mut self,
+        node: NodeId,
+        now: Timestamp,
+        waiting: usize,
+    ) -> Option<Duration> {
         if waiting == 0 {
             self.backlog_since.remove(&node);
             return None;
         }
         // The wait may have begun right after the last check.
-        let since = *self.backlog_since.entry(node).or_insert(now.minus(SAMPLE_INTERVAL));
+        let since = *self
+            .backlog_since
+            .entry(node)
+            .or_insert(now.minus(SAMPLE_INTERVAL));
         Some(now.since(since))
     }
 
     fn has_applied_more(&mut self, scene: Scene<'_>, node: NodeId) -> bool {
-        let Some(applied) = scene.state_of(node).map(|state| state.applied) else { return false };
+        let Some(applied) = scene.state_of(node).map(|state| state.applied) else {
+            return false;
+        };
         self.applied.insert(node, applied) != Some(applied)
     }
 }
 
 impl Checks {
-    pub(crate) fn after_node_event(&mut self, scene: Scene<'_>, nodes: &[NodeId]) -> Result<(), Violation> {
+    pub(crate) fn after_node_event(
+        &mut self,
+        scene: Scene<'_>,
+        nodes: &[NodeId],
+    ) -> Result<(), Violation> {
         self.check_leadership(scene)?;
         self.check_expected_findings(scene)?;
         self.check_open_intents(scene)?;
         self.check_lost_records(scene)?;
         self.check_removed_replicas(scene)?;
-        let moved: Vec<NodeId> =
-            nodes.iter().copied().filter(|node| self.schedule.has_applied_more(scene, *node)).collect();
+        let moved: Vec<NodeId> = nodes
+            .iter()
+            .copied()
+            .filter(|node| self.schedule.has_applied_more(scene, *node))
+            .collect();
         if !moved.is_empty() {
             self.compare_states(scene, &moved)?;
             self.check_replicated_state(scene, &moved)?;
@@ -104,17 +122,32 @@ mod tests {
     fn backlog_age_counts_from_the_previous_check() {
         let mut schedule = CheckSchedule::default();
         assert_eq!(schedule.backlog_age(NODE, after(9_000), 0), None);
-        assert_eq!(schedule.backlog_age(NODE, after(9_500), 7), Some(Duration::from_millis(500)));
-        assert_eq!(schedule.backlog_age(NODE, after(12_000), 90), Some(Duration::from_millis(3_000)));
+        assert_eq!(
+            schedule.backlog_age(NODE, after(9_500), 7),
+            Some(Duration::from_millis(500))
+        );
+        assert_eq!(
+            schedule.backlog_age(NODE, after(12_000), 90),
+            Some(Duration::from_millis(3_000))
+        );
         assert_eq!(schedule.backlog_age(NODE, after(12_500), 0), None);
-        assert_eq!(schedule.backlog_age(NODE, after(20_000), 1), Some(Duration::from_millis(500)));
+        assert_eq!(
+            schedule.backlog_age(NODE, after(20_000), 1),
+            Some(Duration::from_millis(500))
+        );
     }
 
     #[test]
     fn process_exit_resets_the_backlog_age() {
         let mut schedule = CheckSchedule::default();
-        assert_eq!(schedule.backlog_age(NODE, after(9_000), 7), Some(Duration::from_millis(500)));
+        assert_eq!(
+            schedule.backlog_age(NODE, after(9_000), 7),
+            Some(Duration::from_millis(500))
+        );
         schedule.on_process_exit(NODE);
-        assert_eq!(schedule.backlog_age(NODE, after(30_000), 7), Some(Duration::from_millis(500)));
+        assert_eq!(
+            schedule.backlog_age(NODE, after(30_000), 7),
+            Some(Duration::from_millis(500))
+        );
     }
 }

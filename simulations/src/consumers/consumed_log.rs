@@ -1,5 +1,5 @@
-//! The records of one partition that a consumer has read and that producers had acknowledged. Finds out which of them
-//! are lost.
+//! The records of one partition that a consumer has read and that producers had acknowledged. Finds
+//! out which of them are lost.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,17 @@ use tanist_model::ids::{LeaderEpoch, Offset};
 /// A lost record. Epoch and offset identify it, because only one leader writes in each epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecordLoss {
-    /// A record acknowledged with acks=all is missing: the consumer has read past its offset and found something else.
+    /// A record acknowledged with acks=all is missing: the consumer has read past its offset and
+    /// found something else.
     Acknowledged { at: Offset, epoch: LeaderEpoch },
     /// A record that the consumer had already read is gone.
     Read { at: Offset, epoch: LeaderEpoch },
     /// The high watermark went back within an epoch, so committed records are lost.
-    HighWatermarkWentBack { epoch: LeaderEpoch, was: Offset, is: Offset },
+    HighWatermarkWentBack {
+        epoch: LeaderEpoch,
+        was: Offset,
+        is: Offset,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +34,8 @@ pub(super) struct ConsumedLog {
 }
 
 impl ConsumedLog {
-    /// Returns the offset to read from. It repeats the last record, to see whether it is still there.
+    /// Returns the offset to read from. It repeats the last record, to see whether it is still
+    /// there.
     pub(super) fn fetch_offset(&self) -> Offset {
         Offset(self.end.0.saturating_sub(1))
     }
@@ -40,22 +46,31 @@ impl ConsumedLog {
         *newest = at.max(*newest);
     }
 
-    /// Adds what the leader of this epoch returned from [`Self::fetch_offset`] on. Returns lost records.
-    pub(super) fn add_fetched(&mut self, by: LeaderEpoch, fetched: &FetchedRecords) -> Vec<RecordLoss> {
+    /// Adds what the leader of this epoch returned from [`Self::fetch_offset`] on. Returns lost
+    /// records.
+    pub(super) fn add_fetched(
+        &mut self,
+        by: LeaderEpoch,
+        fetched: &FetchedRecords,
+    ) -> Vec<RecordLoss> {
         let is = fetched.high_watermark;
         let before = self.high_watermark.replace((by, is));
         let went_back = before.filter(|(epoch, was)| *epoch == by && is < *was);
-        let mut losses: Vec<RecordLoss> =
-            went_back.map(|(by, was)| RecordLoss::HighWatermarkWentBack { epoch: by, was, is }).into_iter().collect();
+        let mut losses: Vec<RecordLoss> = went_back
+            .map(|(by, was)| RecordLoss::HighWatermarkWentBack { epoch: by, was, is })
+            .into_iter()
+            .collect();
         losses.extend(self.append(fetched));
         losses.extend(self.check_acknowledged());
         losses
     }
 
-    /// The log ends before the last record that was read, so that record is lost. Starts again from the beginning.
+    /// The log ends before the last record that was read, so that record is lost. Starts again from
+    /// the beginning.
     pub(super) fn truncate(&mut self) -> Option<RecordLoss> {
         let at = self.fetch_offset();
-        let loss = epoch_at(&self.epoch_starts, self.end, at).map(|by| RecordLoss::Read { at, epoch: by });
+        let loss =
+            epoch_at(&self.epoch_starts, self.end, at).map(|by| RecordLoss::Read { at, epoch: by });
         self.epoch_starts.clear();
         self.end = Offset(0);
         loss
@@ -63,11 +78,14 @@ impl ConsumedLog {
 
     fn append(&mut self, fetched: &FetchedRecords) -> Option<RecordLoss> {
         let (_, by) = fetched.epochs.first()?;
-        if epoch_at(&self.epoch_starts, self.end, self.fetch_offset()).is_some_and(|given| given != *by) {
+        if epoch_at(&self.epoch_starts, self.end, self.fetch_offset())
+            .is_some_and(|given| given != *by)
+        {
             return self.truncate();
         }
         let end = self.end;
-        self.epoch_starts.extend(fetched.epochs.iter().filter(|(at, _)| end <= *at).copied());
+        self.epoch_starts
+            .extend(fetched.epochs.iter().filter(|(at, _)| end <= *at).copied());
         self.end = end.max(fetched.high_watermark);
         None
     }
@@ -78,7 +96,10 @@ impl ConsumedLog {
         self.acknowledged.retain(|by, at| {
             let passed = *at < end;
             if passed && epoch_at(runs, end, *at) != Some(*by) {
-                losses.push(RecordLoss::Acknowledged { at: *at, epoch: *by });
+                losses.push(RecordLoss::Acknowledged {
+                    at: *at,
+                    epoch: *by,
+                });
             }
             !passed
         });
@@ -100,25 +121,44 @@ mod tests {
         let (end, runs) = text.split_once(':').unwrap();
         let run = |word: &str| {
             let (at, epoch) = word.split_once('e').unwrap();
-            (Offset(at.parse().unwrap()), LeaderEpoch(epoch.parse().unwrap()))
+            (
+                Offset(at.parse().unwrap()),
+                LeaderEpoch(epoch.parse().unwrap()),
+            )
         };
         let epochs = runs.split_whitespace().map(run).collect();
-        FetchedRecords { high_watermark: Offset(end.parse().unwrap()), epochs, records: Vec::new() }
+        FetchedRecords {
+            high_watermark: Offset(end.parse().unwrap()),
+            epochs,
+            records: Vec::new(),
+        }
     }
 
     /// Adds answers, each with the epoch of its leader, and returns the lost records.
     fn lacks(log: &mut ConsumedLog, answers: &[(i32, &str)]) -> Vec<RecordLoss> {
-        answers.iter().flat_map(|(by, text)| log.add_fetched(LeaderEpoch(*by), &fetched(text))).collect()
+        answers
+            .iter()
+            .flat_map(|(by, text)| log.add_fetched(LeaderEpoch(*by), &fetched(text)))
+            .collect()
     }
 
     #[test]
     fn unchanged_log_has_no_losses() {
         let mut log = ConsumedLog::default();
         log.acknowledged(Offset(4), LeaderEpoch(0));
-        assert_eq!(lacks(&mut log, &[(0, "0:"), (0, "3: 0e0"), (0, "3: 2e0"), (0, "6: 2e0")]), []);
+        assert_eq!(
+            lacks(
+                &mut log,
+                &[(0, "0:"), (0, "3: 0e0"), (0, "3: 2e0"), (0, "6: 2e0")]
+            ),
+            []
+        );
         assert_eq!(log.fetch_offset(), Offset(5));
         // A new leader may report an older high watermark at first.
-        assert_eq!(lacks(&mut log, &[(1, "4:"), (1, "8: 5e0 7e1"), (1, "9: 7e1")]), []);
+        assert_eq!(
+            lacks(&mut log, &[(1, "4:"), (1, "8: 5e0 7e1"), (1, "9: 7e1")]),
+            []
+        );
         log.acknowledged(Offset(8), LeaderEpoch(1));
         log.acknowledged(Offset(5), LeaderEpoch(0));
         assert_eq!(lacks(&mut log, &[(1, "9: 8e1")]), []);
@@ -127,11 +167,20 @@ mod tests {
     #[test]
     fn record_that_was_read_and_then_replaced_counts_as_lost() {
         let mut log = ConsumedLog::default();
-        let gone = RecordLoss::Read { at: Offset(5), epoch: LeaderEpoch(0) };
+        let gone = RecordLoss::Read {
+            at: Offset(5),
+            epoch: LeaderEpoch(0),
+        };
         assert_eq!(lacks(&mut log, &[(0, "6: 0e0"), (1, "9: 5e1")]), [gone]);
         assert_eq!(log.fetch_offset(), Offset(0), "reading starts again");
         assert_eq!(lacks(&mut log, &[(1, "9: 0e0 4e1")]), []);
-        assert_eq!(log.truncate(), Some(RecordLoss::Read { at: Offset(8), epoch: LeaderEpoch(1) }));
+        assert_eq!(
+            log.truncate(),
+            Some(RecordLoss::Read {
+                at: Offset(8),
+                epoch: LeaderEpoch(1)
+            })
+        );
         assert_eq!(log.truncate(), None);
     }
 
@@ -141,14 +190,27 @@ mod tests {
         log.acknowledged(Offset(5), LeaderEpoch(0));
         log.acknowledged(Offset(3), LeaderEpoch(0));
         assert_eq!(lacks(&mut log, &[(0, "3: 0e0"), (1, "5: 2e0 4e1")]), []);
-        let missing = RecordLoss::Acknowledged { at: Offset(5), epoch: LeaderEpoch(0) };
+        let missing = RecordLoss::Acknowledged {
+            at: Offset(5),
+            epoch: LeaderEpoch(0),
+        };
         assert_eq!(lacks(&mut log, &[(1, "6: 4e1"), (1, "7: 5e1")]), [missing]);
     }
 
     #[test]
     fn high_watermark_may_only_go_back_in_a_new_epoch() {
-        let back = RecordLoss::HighWatermarkWentBack { epoch: LeaderEpoch(0), was: Offset(6), is: Offset(5) };
-        assert_eq!(lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (0, "5:")]), [back]);
-        assert_eq!(lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (1, "5:")]), []);
+        let back = RecordLoss::HighWatermarkWentBack {
+            epoch: LeaderEpoch(0),
+            was: Offset(6),
+            is: Offset(5),
+        };
+        assert_eq!(
+            lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (0, "5:")]),
+            [back]
+        );
+        assert_eq!(
+            lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (1, "5:")]),
+            []
+        );
     }
 }

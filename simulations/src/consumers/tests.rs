@@ -24,16 +24,22 @@ fn test_cluster(version: Version, set: impl Fn(&mut Settings)) -> TestCluster {
     plan.topics[0].write_rate.acks_all_per_s = 20;
     let kafka = Kafka::new(&plan, 5);
     let readers = Consumers::new(5, &plan, &kafka);
-    TestCluster { kafka, readers, now: plan.start }
+    TestCluster {
+        kafka,
+        readers,
+        now: plan.start,
+    }
 }
 
 impl TestCluster {
-    /// Lets time pass. The simulated cluster computes its log ends only when they are read, so read them once a second.
+    /// Lets time pass. The simulated cluster computes its log ends only when they are read, so read
+    /// them once a second.
     fn run(&mut self, seconds: u64) {
         for _ in 0..seconds {
             for broker in [1, 2, 3].map(BrokerId) {
                 let line = ConnectionId::new(Client::Node(NodeId(1)), Endpoint::Broker(broker));
-                self.kafka.send_request(self.now, line, ClusterRequest::ListOffsets(Vec::new()));
+                self.kafka
+                    .send_request(self.now, line, ClusterRequest::ListOffsets(Vec::new()));
             }
             self.run_until(self.now.plus(Duration::from_secs(1)));
         }
@@ -42,20 +48,32 @@ impl TestCluster {
     fn run_until(&mut self, end: Timestamp) {
         loop {
             let (kafka_due, consumer_due) = (self.kafka.next_due(), self.readers.next_at());
-            let Some(next) = kafka_due.into_iter().chain(consumer_due).min().filter(|next| *next <= end) else { break };
+            let Some(next) = kafka_due
+                .into_iter()
+                .chain(consumer_due)
+                .min()
+                .filter(|next| *next <= end)
+            else {
+                break;
+            };
             if kafka_due == Some(next) {
                 self.kafka.advance(next);
             } else {
                 self.readers.run_next(&mut self.kafka);
             }
-            self.kafka.take_deliveries().into_iter().for_each(|delivery| self.readers.schedule_event(delivery));
+            self.kafka
+                .take_deliveries()
+                .into_iter()
+                .for_each(|delivery| self.readers.schedule_event(delivery));
         }
         self.now = end;
         self.kafka.advance(end);
     }
 
     fn inflict(&mut self, fault: &str) {
-        self.kafka.inject(self.now, &fault.parse().unwrap()).unwrap();
+        self.kafka
+            .inject(self.now, &fault.parse().unwrap())
+            .unwrap();
     }
 
     fn heal(&mut self, fault: &str) {
@@ -67,7 +85,11 @@ impl TestCluster {
     }
 
     fn missed(&self) -> Vec<String> {
-        self.readers.losses().iter().map(ConsumerLoss::to_string).collect()
+        self.readers
+            .losses()
+            .iter()
+            .map(ConsumerLoss::to_string)
+            .collect()
     }
 }
 
@@ -76,7 +98,11 @@ fn written_records_are_read() {
     let mut cluster = test_cluster(Version::V4_3, |_| {});
     cluster.run(20);
     assert!(Offset(300) < cluster.read_to(), "{}", cluster.read_to());
-    assert!(30 < cluster.readers.fetches(), "{}", cluster.readers.fetches());
+    assert!(
+        30 < cluster.readers.fetches(),
+        "{}",
+        cluster.readers.fetches()
+    );
     assert_eq!(cluster.missed(), Vec::<String>::new());
 }
 
@@ -92,14 +118,23 @@ fn consumers_follow_new_leaders_without_losses() {
     for version in [Version::V4_3, Version::V3_9] {
         let mut cluster = test_cluster(version, |_| {});
         cluster.run(10);
-        for fault in ["kill b1", "client-freeze b2", "stop b3", "client-cut b2", "client-throttle b1 2000ms"] {
+        for fault in [
+            "kill b1",
+            "client-freeze b2",
+            "stop b3",
+            "client-cut b2",
+            "client-throttle b1 2000ms",
+        ] {
             cluster.inflict(fault);
             cluster.run(15);
             cluster.heal(fault);
             let before = cluster.read_to().0;
             cluster.run(30);
             let read = cluster.read_to().0 - before;
-            assert!(200 < read, "{version:?}: {read} records were read after {fault}");
+            assert!(
+                200 < read,
+                "{version:?}: {read} records were read after {fault}"
+            );
         }
         assert_eq!(cluster.missed(), Vec::<String>::new());
     }
@@ -115,8 +150,19 @@ fn unclean_election_loses_read_records() {
     cluster.inflict("replication-freeze b1");
     cluster.run(30);
     assert_eq!(cluster.missed(), Vec::<String>::new());
-    assert!(Offset(400) < cluster.read_to(), "the leader alone is in sync and commits: {}", cluster.read_to());
+    assert!(
+        Offset(400) < cluster.read_to(),
+        "the leader alone is in sync and commits: {}",
+        cluster.read_to()
+    );
     cluster.inflict("kill b1");
     cluster.run(20);
-    assert!(cluster.missed().first().is_some_and(|first| first.ends_with("is gone")), "{:?}", cluster.missed());
+    assert!(
+        cluster
+            .missed()
+            .first()
+            .is_some_and(|first| first.ends_with("is gone")),
+        "{:?}",
+        cluster.missed()
+    );
 }

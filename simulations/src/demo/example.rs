@@ -1,6 +1,8 @@
-//! The first failure of the demo, which happens by itself: a broker dies, and starts again when the comparison is over.
+//! The first failure of the demo, which happens by itself: a broker dies, and starts again when the
+//! comparison is over.
 //!
-//! With two dead brokers, too few replicas are left for any failover. So the faults of visitors wait for this one.
+//! With two dead brokers, too few replicas are left for any failover. So the faults of visitors
+//! wait for this one.
 
 use std::time::Duration;
 
@@ -34,31 +36,50 @@ impl Demo {
 
     /// Returns the broker that the fault of a visitor waits for.
     pub(super) fn awaited_broker(&self) -> Option<BrokerId> {
-        self.example.as_ref().is_some_and(|example| !example.waiting.is_empty()).then_some(VICTIM)
+        self.example
+            .as_ref()
+            .is_some_and(|example| !example.waiting.is_empty())
+            .then_some(VICTIM)
     }
 
-    /// Keeps the command for a fault until the example is over. Returns `None` if it is over already.
+    /// Keeps the command for a fault until the example is over. Returns `None` if it is over
+    /// already.
     pub(super) fn postpone(&mut self, line: &str) -> Option<DemoReply> {
         self.example.as_mut()?.waiting.push(line.to_owned());
-        Some(DemoReply::Lines(vec![format!("{VICTIM} starts again first; `{line}` follows when it is in sync")]))
+        Some(DemoReply::Lines(vec![format!(
+            "{VICTIM} starts again first; `{line}` follows when it is in sync"
+        )]))
     }
 
-    /// Starts the broker again when that is due, and injects the waiting faults when it is in sync. `span` has
-    /// passed since the last call. Returns what happened.
+    /// Starts the broker again when that is due, and injects the waiting faults when it is in sync.
+    /// `span` has passed since the last call. Returns what happened.
     pub(super) fn continue_example(&mut self, span: Duration) -> Vec<String> {
-        let (Some(example), Some(race)) = (&mut self.example, &self.race) else { return Vec::new() };
+        let (Some(example), Some(race)) = (&mut self.example, &self.race) else {
+            return Vec::new();
+        };
         if !race.is_repaired {
             let is_due = race.is_finished() || !example.waiting.is_empty();
-            return if is_due { self.heal(&VICTIM.to_string()).into_lines() } else { Vec::new() };
+            return if is_due {
+                self.heal(&VICTIM.to_string()).into_lines()
+            } else {
+                Vec::new()
+            };
         }
-        if [&self.player, &self.alone].iter().filter_map(|player| player.world()).all(has_recovered) {
+        if [&self.player, &self.alone]
+            .iter()
+            .filter_map(|player| player.world())
+            .all(has_recovered)
+        {
             example.in_sync_for = example.in_sync_for.saturating_add(span);
         }
         if example.in_sync_for < SETTLES_WITHIN {
             return Vec::new();
         }
         let waiting = self.example.take().unwrap_or_default().waiting;
-        waiting.iter().flat_map(|line| self.play(line).into_lines()).collect()
+        waiting
+            .iter()
+            .flat_map(|line| self.play(line).into_lines())
+            .collect()
     }
 }
 
@@ -100,11 +121,17 @@ mod tests {
             let mut demo = example();
             (0..after_s * 10).for_each(|_| drop(demo.advance(STEP)));
             demo.execute(&format!("kill b{broker}"));
-            let is_own = |demo: &Demo| demo.example.is_none() && demo.race.as_ref().unwrap().is_finished();
+            let is_own =
+                |demo: &Demo| demo.example.is_none() && demo.race.as_ref().unwrap().is_finished();
             advance_until(&mut demo, is_own);
             let race = demo.race.unwrap();
-            let [WritePause::Over(with), WritePause::Over(alone)] = race.pauses else { panic!("{race:?}") };
-            assert!(race.broker == BrokerId(broker) && with * 5 < alone, "{race:?}");
+            let [WritePause::Over(with), WritePause::Over(alone)] = race.pauses else {
+                panic!("{race:?}")
+            };
+            assert!(
+                race.broker == BrokerId(broker) && with * 5 < alone,
+                "{race:?}"
+            );
         }
     }
 
@@ -113,7 +140,10 @@ mod tests {
         let mut demo = example();
         advance_until(&mut demo, |demo| demo.example.is_none());
         let first = demo.view().results["kill"];
-        assert!(matches!(first, [WritePause::Over(_), WritePause::Over(_)]), "{first:?}");
+        assert!(
+            matches!(first, [WritePause::Over(_), WritePause::Over(_)]),
+            "{first:?}"
+        );
         for command in ["kill b1", "kill b3", "heal all"] {
             demo.execute(command);
             demo.advance(Duration::from_secs(2));

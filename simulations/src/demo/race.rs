@@ -7,7 +7,8 @@ use crate::kafka::fault::{Fault, FaultKind};
 use crate::world::World;
 use tanist_model::ids::{BrokerId, PartitionId};
 
-/// How long a cluster has refused writes with `acks=all` since the last fault. The slowest partition counts.
+/// How long a cluster has refused writes with `acks=all` since the last fault. The slowest
+/// partition counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WritePause {
     /// No partition has refused writes.
@@ -34,23 +35,43 @@ pub struct Race {
 
 impl Race {
     /// Begins to measure.
-    pub(super) fn begin(fault: &Fault, broker: BrokerId, has_other_faults: bool, worlds: [&mut World; 2]) -> Self {
+    pub(super) fn begin(
+        fault: &Fault,
+        broker: BrokerId,
+        has_other_faults: bool,
+        worlds: [&mut World; 2],
+    ) -> Self {
         let [with, _] = &worlds;
         let truth = with.kafka().truth();
-        let leaders = truth.partitions().map(|id| (id, truth.leader(id))).collect();
+        let leaders = truth
+            .partitions()
+            .map(|id| (id, truth.leader(id)))
+            .collect();
         worlds.into_iter().for_each(World::measure_outages);
-        Self { kind: fault.kind, broker, is_repaired: false, has_other_faults, pauses: [WritePause::None; 2], leaders }
+        Self {
+            kind: fault.kind,
+            broker,
+            is_repaired: false,
+            has_other_faults,
+            pauses: [WritePause::None; 2],
+            leaders,
+        }
     }
 
     /// Returns whether both clusters accept writes again without a repair.
     pub(super) fn is_finished(&self) -> bool {
-        matches!(self.pauses, [WritePause::None | WritePause::Over(_), WritePause::Over(_)])
+        matches!(
+            self.pauses,
+            [WritePause::None | WritePause::Over(_), WritePause::Over(_)]
+        )
     }
 
     /// Stores the times of a single fault. Those that a repair has cut short replace no others.
     pub(super) fn record(&self, results: &mut BTreeMap<&'static str, [WritePause; 2]>) {
         let name: &'static str = self.kind.into();
-        if !self.has_other_faults && (self.is_finished() || self.is_repaired && !results.contains_key(name)) {
+        if !self.has_other_faults
+            && (self.is_finished() || self.is_repaired && !results.contains_key(name))
+        {
             results.insert(name, self.pauses);
         }
     }
@@ -60,7 +81,9 @@ impl Race {
             return;
         }
         for (pause, world) in self.pauses.iter_mut().zip(worlds) {
-            let Some(summary) = world.outage_summary() else { continue };
+            let Some(summary) = world.outage_summary() else {
+                continue;
+            };
             let outage = summary.acks_all_unavailable;
             *pause = match (outage.longest, outage.ongoing) {
                 (Duration::ZERO, 0) => WritePause::None,

@@ -1,4 +1,5 @@
-//! What the page of the demo shows: both clusters, the last fault, the Tanist nodes, and what visitors have measured.
+//! What the page of the demo shows: both clusters, the last fault, the Tanist nodes, and what
+//! visitors have measured.
 
 use std::collections::BTreeMap;
 
@@ -75,10 +76,17 @@ impl Demo {
 
     fn cluster(&self, world: Option<&World>) -> DemoCluster {
         let Some(truth) = world.map(|world| world.kafka().truth()) else {
-            return DemoCluster { brokers: Vec::new(), partitions: 0, refusing: 0 };
+            return DemoCluster {
+                brokers: Vec::new(),
+                partitions: 0,
+                refusing: 0,
+            };
         };
         let state = |id: PartitionId| {
-            let before = self.race.as_ref().and_then(|race| race.leaders.get(&id).copied());
+            let before = self
+                .race
+                .as_ref()
+                .and_then(|race| race.leaders.get(&id).copied());
             if !truth.accepts_writes(id, Acks::All, Listener::Clients) {
                 PartitionState::RefusesWrites
             } else if before.is_some_and(|before| before != truth.leader(id)) {
@@ -87,30 +95,41 @@ impl Demo {
                 PartitionState::Serves
             }
         };
-        let partitions: Vec<(PartitionId, PartitionState)> = truth.partitions().map(|id| (id, state(id))).collect();
-        let brokers = (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))).map(|id| DemoBroker {
-            id,
-            fault: self.fault_of(id),
-            leads: partitions
-                .iter()
-                .filter(|(partition, _)| truth.leader(*partition) == Some(id))
-                .map(|(partition, state)| (partition.number, *state))
-                .collect(),
-        });
+        let partitions: Vec<(PartitionId, PartitionState)> =
+            truth.partitions().map(|id| (id, state(id))).collect();
+        let brokers = (1..=self.settings.brokers)
+            .map(|id| BrokerId(i32::from(id)))
+            .map(|id| DemoBroker {
+                id,
+                fault: self.fault_of(id),
+                leads: partitions
+                    .iter()
+                    .filter(|(partition, _)| truth.leader(*partition) == Some(id))
+                    .map(|(partition, state)| (partition.number, *state))
+                    .collect(),
+            });
         DemoCluster {
             brokers: brokers.collect(),
             partitions: partitions.len(),
-            refusing: partitions.iter().filter(|(_, state)| *state == PartitionState::RefusesWrites).count(),
+            refusing: partitions
+                .iter()
+                .filter(|(_, state)| *state == PartitionState::RefusesWrites)
+                .count(),
         }
     }
 
     fn fault_of(&self, broker: BrokerId) -> Option<&'static str> {
         let target = FaultTarget::Broker(broker);
-        self.active_faults.iter().find(|fault| fault.targets.contains(&target)).map(|fault| fault.kind.into())
+        self.active_faults
+            .iter()
+            .find(|fault| fault.targets.contains(&target))
+            .map(|fault| fault.kind.into())
     }
 
     fn node_state(&self, id: NodeId) -> NodeState {
-        let Some(world) = self.player.world() else { return NodeState::Dead };
+        let Some(world) = self.player.world() else {
+            return NodeState::Dead;
+        };
         match (world.has_process(id), self.isolated.contains(&id)) {
             (false, _) => NodeState::Dead,
             (true, true) => NodeState::CutOff,
@@ -124,13 +143,31 @@ impl Demo {
         let race = self.race.as_ref()?;
         let records = self.player.records();
         let is_about_fault = |record: &tanist_model::record::Record| match &record.body {
-            Body::IncidentOpened(finding) => finding.broker == race.broker && self.race_began_wall_ms <= record.wall_ms,
+            Body::IncidentOpened(finding) => {
+                finding.broker == race.broker && self.race_began_wall_ms <= record.wall_ms
+            }
             _ => false,
         };
-        let incident = records.iter().rev().find(|(_, record)| is_about_fault(record))?.1.incident;
-        let own = records.iter().filter(|(_, record)| record.incident.is_some() && record.incident == incident);
-        let entries: Vec<AuditEntry> =
-            own.map(|(index, record)| AuditEntry { index: *index, hash: None, record: record.clone() }).collect();
-        incident_story(&entries, entries.last()?.record.wall_ms, DEFAULT_SESSION_TIMEOUT)
+        let incident = records
+            .iter()
+            .rev()
+            .find(|(_, record)| is_about_fault(record))?
+            .1
+            .incident;
+        let own = records
+            .iter()
+            .filter(|(_, record)| record.incident.is_some() && record.incident == incident);
+        let entries: Vec<AuditEntry> = own
+            .map(|(index, record)| AuditEntry {
+                index: *index,
+                hash: None,
+                record: record.clone(),
+            })
+            .collect();
+        incident_story(
+            &entries,
+            entries.last()?.record.wall_ms,
+            DEFAULT_SESSION_TIMEOUT,
+        )
     }
 }

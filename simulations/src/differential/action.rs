@@ -1,6 +1,7 @@
 //! The columns of the table: the admin requests sent to Kafka.
 //!
-//! Read-only requests and produce requests are not listed here, because each cell sends them after every stage.
+//! Read-only requests and produce requests are not listed here, because each cell sends them after
+//! every stage.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,17 @@ use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 use tanist_model::ids::BrokerId;
 
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display, strum::IntoStaticStr,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::IntoStaticStr,
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
@@ -28,11 +39,13 @@ pub enum Action {
     RemoveOnly,
     /// Removes all replicas except broker 2.
     RemoveToOne,
-    /// Takes broker 1 out of the ISR: the request names the partition without the broker, and twice with it.
+    /// Takes broker 1 out of the ISR: the request names the partition without the broker, and twice
+    /// with it.
     RemoveFromIsr,
     /// The same request again, as if Tanist had read outdated metadata.
     RemoveFromIsrAgain,
-    /// The same request while another replica is not in sync. It starts a reassignment, which is then cancelled.
+    /// The same request while another replica is not in sync. It starts a reassignment, which is
+    /// then cancelled.
     RemoveFromIsrCancel,
     /// Removes broker 1 although the request forbids another replication factor.
     RemoveGuarded,
@@ -57,8 +70,8 @@ pub enum Action {
     Restart,
 }
 
-/// Which actions can share one cluster at the same time. Those that affect only their own topic can; those that affect
-/// a whole broker need their own run.
+/// Which actions can share one cluster at the same time. Those that affect only their own topic
+/// can; those that affect a whole broker need their own run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ActionGroup {
     /// Actions on their own topic, and those that change nothing.
@@ -71,7 +84,13 @@ pub enum ActionGroup {
 }
 
 impl ActionGroup {
-    pub const ALL: [Self; 5] = [Self::Topics, Self::Removals, Self::Fences, Self::Unregisters, Self::Restarts];
+    pub const ALL: [Self; 5] = [
+        Self::Topics,
+        Self::Removals,
+        Self::Fences,
+        Self::Unregisters,
+        Self::Restarts,
+    ];
 }
 
 const UNKNOWN_BROKER: BrokerId = BrokerId(9);
@@ -112,14 +131,18 @@ impl Action {
             Self::Fence | Self::ReorderFence => ActionGroup::Fences,
             Self::Unregister | Self::ReorderUnregister => ActionGroup::Unregisters,
             Self::Restart => ActionGroup::Restarts,
-            Self::RemoveFromIsr | Self::RemoveFromIsrAgain | Self::RemoveFromIsrCancel => ActionGroup::Removals,
+            Self::RemoveFromIsr | Self::RemoveFromIsrAgain | Self::RemoveFromIsrCancel => {
+                ActionGroup::Removals
+            }
             _ => ActionGroup::Topics,
         }
     }
 
-    /// Returns the replicas of the cell's topic, leader first, or `None` if the action creates the topic.
+    /// Returns the replicas of the cell's topic, leader first, or `None` if the action creates the
+    /// topic.
     pub fn replicas(self, state: InitialState) -> Option<Vec<BrokerId>> {
-        let two_replicas = matches!(self, Self::AddReplica | Self::Replace) || state == InitialState::Reassigning;
+        let two_replicas =
+            matches!(self, Self::AddReplica | Self::Replace) || state == InitialState::Reassigning;
         match (self, state) {
             (Self::CreateTopic, _) => None,
             (_, InitialState::SoleReplica) => Some(ids(&[1])),
@@ -138,16 +161,30 @@ impl Action {
             factor_change: ReplicationFactorChange::Allowed,
         };
         let (faulty_broker, two_replicas) = (BrokerId(1), state == InitialState::Reassigning);
-        let removal = ScriptRequest::ReassignTogether([ids(&[2, 3]), ids(&[3, 1, 2]), ids(&[2, 3, 1])]);
-        let cancel = ScriptRequest::Reassign { replicas: None, factor_change: ReplicationFactorChange::Allowed };
-        let standard_reorder = if two_replicas { reorder(&[3, 1]) } else { reorder(&[2, 3, 1]) };
+        let removal =
+            ScriptRequest::ReassignTogether([ids(&[2, 3]), ids(&[3, 1, 2]), ids(&[2, 3, 1])]);
+        let cancel = ScriptRequest::Reassign {
+            replicas: None,
+            factor_change: ReplicationFactorChange::Allowed,
+        };
+        let standard_reorder = if two_replicas {
+            reorder(&[3, 1])
+        } else {
+            reorder(&[2, 3, 1])
+        };
         match self {
             Self::None | Self::Restart => vec![],
             Self::Preferred => vec![ScriptRequest::Elect(ElectionKind::Preferred)],
             Self::Unclean => vec![ScriptRequest::Elect(ElectionKind::Unclean)],
             Self::Reorder => vec![standard_reorder],
-            Self::Move => vec![standard_reorder, ScriptRequest::Elect(ElectionKind::Preferred)],
-            Self::ReorderUnclean => vec![reorder(&[3, 2, 1]), ScriptRequest::Elect(ElectionKind::Unclean)],
+            Self::Move => vec![
+                standard_reorder,
+                ScriptRequest::Elect(ElectionKind::Preferred),
+            ],
+            Self::ReorderUnclean => vec![
+                reorder(&[3, 2, 1]),
+                ScriptRequest::Elect(ElectionKind::Unclean),
+            ],
             Self::RemoveOnly if two_replicas => vec![resize(&[2])],
             Self::RemoveOnly => vec![resize(&[2, 3])],
             Self::RemoveToOne => vec![resize(&[2])],
@@ -167,9 +204,14 @@ impl Action {
             Self::FenceFuture => vec![ScriptRequest::Fence(faulty_broker, HeartbeatEpoch::Newer)],
             Self::UnregisterUnknown => vec![ScriptRequest::Unregister(UNKNOWN_BROKER)],
             Self::Fence => vec![ScriptRequest::Fence(faulty_broker, HeartbeatEpoch::Current)],
-            Self::ReorderFence => vec![standard_reorder, ScriptRequest::Fence(faulty_broker, HeartbeatEpoch::Current)],
+            Self::ReorderFence => vec![
+                standard_reorder,
+                ScriptRequest::Fence(faulty_broker, HeartbeatEpoch::Current),
+            ],
             Self::Unregister => vec![ScriptRequest::Unregister(faulty_broker)],
-            Self::ReorderUnregister => vec![standard_reorder, ScriptRequest::Unregister(faulty_broker)],
+            Self::ReorderUnregister => {
+                vec![standard_reorder, ScriptRequest::Unregister(faulty_broker)]
+            }
         }
     }
 

@@ -15,7 +15,8 @@ pub struct AllowedDifference {
     pub stages: &'static [ReadingStage],
     pub field: RecordField,
     pub brokers: &'static [&'static str],
-    /// The allowed texts. A field matches if it contains one of them. An empty text only matches an empty field.
+    /// The allowed texts. A field matches if it contains one of them. An empty text only matches an
+    /// empty field.
     pub texts: &'static [&'static str],
     pub reason: &'static str,
 }
@@ -30,9 +31,13 @@ impl AllowedDifference {
     pub fn covers(&self, difference: &Difference) -> bool {
         let broker = difference.broker.as_deref().unwrap_or_default();
         let allowed = |text: &str| {
-            self.texts
-                .iter()
-                .any(|allowed_text| if allowed_text.is_empty() { text.is_empty() } else { text.contains(allowed_text) })
+            self.texts.iter().any(|allowed_text| {
+                if allowed_text.is_empty() {
+                    text.is_empty()
+                } else {
+                    text.contains(allowed_text)
+                }
+            })
         };
         self.applies_to(difference.state, difference.action, difference.stage)
             && self.field == difference.field
@@ -42,24 +47,46 @@ impl AllowedDifference {
     }
 }
 
-const START_TIME_VARIES: &str = "start time, remaining session and fetch backoff of a process differ between runs";
-const JOIN_ORDER_VARIES: &str = "the follower that joins first decides which replicas the reassignment still waits for";
-const JOIN_TIME_VARIES: &str =
-    "after an error, a new replica waits for its fetch backoff and may join before or after the reading";
-const LEADER_START_VARIES: &str = "the write may arrive before the broker has become leader, and is then refused";
-const FETCH_IN_FLIGHT: &str = "a fetch in flight when the fault starts may still deliver the last record";
+const START_TIME_VARIES: &str =
+    "start time, remaining session and fetch backoff of a process differ between runs";
+const JOIN_ORDER_VARIES: &str =
+    "the follower that joins first decides which replicas the reassignment still waits for";
+const JOIN_TIME_VARIES: &str = "after an error, a new replica waits for its fetch backoff and may join before or after the \
+                                reading";
+const LEADER_START_VARIES: &str =
+    "the write may arrive before the broker has become leader, and is then refused";
+const FETCH_IN_FLIGHT: &str =
+    "a fetch in flight when the fault starts may still deliver the last record";
 
-const REBALANCE_TIME_VARIES: &str = "the time of the controller's first check for imbalanced partitions is random";
+const REBALANCE_TIME_VARIES: &str =
+    "the time of the controller's first check for imbalanced partitions is random";
 
-const ONE_BATCH: &str = "the metadata log shows both changes of one batch, and the model only their result";
+const ONE_BATCH: &str =
+    "the metadata log shows both changes of one batch, and the model only their result";
 
-const DISK_BLOCKS_THREADS: &str = "blocked writes may occupy all threads, so that ListOffsets gets no answer";
+const DISK_BLOCKS_THREADS: &str =
+    "blocked writes may occupy all threads, so that ListOffsets gets no answer";
 
-const fn anywhere(field: RecordField, texts: &'static [&'static str], reason: &'static str) -> AllowedDifference {
-    AllowedDifference { states: &[], actions: &[], stages: &[], field, brokers: &[], texts, reason }
+const fn anywhere(
+    field: RecordField,
+    texts: &'static [&'static str],
+    reason: &'static str,
+) -> AllowedDifference {
+    AllowedDifference {
+        states: &[],
+        actions: &[],
+        stages: &[],
+        field,
+        brokers: &[],
+        texts,
+        reason,
+    }
 }
 
-const fn join_order_varies(actions: &'static [Action], texts: &'static [&'static str]) -> AllowedDifference {
+const fn join_order_varies(
+    actions: &'static [Action],
+    texts: &'static [&'static str],
+) -> AllowedDifference {
     AllowedDifference {
         states: &[
             InitialState::ReplicationFrozen,
@@ -79,7 +106,11 @@ const fn join_time_varies(
     texts: &'static [&'static str],
 ) -> AllowedDifference {
     AllowedDifference {
-        states: &[InitialState::Killed, InitialState::Stopped, InitialState::ControllerCut],
+        states: &[
+            InitialState::Killed,
+            InitialState::Stopped,
+            InitialState::ControllerCut,
+        ],
         actions: &[Action::AddReplica, Action::Replace],
         stages: &[ReadingStage::Later, ReadingStage::Returned],
         brokers,
@@ -110,7 +141,13 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
         stages: &[ReadingStage::Returned, ReadingStage::Restarted],
         ..anywhere(
             RecordField::Waits,
-            &["[Under1s]", "[Under3s]", "[Under6s]", "[Under12s]", "[Over12s]"],
+            &[
+                "[Under1s]",
+                "[Under3s]",
+                "[Under6s]",
+                "[Under12s]",
+                "[Over12s]",
+            ],
             START_TIME_VARIES,
         )
     },
@@ -119,14 +156,27 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
         states: &[InitialState::Healthy],
         actions: &[Action::Restart],
         brokers: &["1"],
-        ..anywhere(RecordField::Brokers, &["fenced* > active"], START_TIME_VARIES)
+        ..anywhere(
+            RecordField::Brokers,
+            &["fenced* > active"],
+            START_TIME_VARIES,
+        )
     },
     join_order_varies(
-        &[Action::RemoveOnly, Action::RemoveFromIsr, Action::RemoveFromIsrAgain, Action::RemoveGuarded],
+        &[
+            Action::RemoveOnly,
+            Action::RemoveFromIsr,
+            Action::RemoveFromIsrAgain,
+            Action::RemoveGuarded,
+        ],
         &["replicas 2 3, isr 2 3, elr -"],
     ),
     AllowedDifference {
-        actions: &[Action::RemoveFromIsr, Action::RemoveFromIsrAgain, Action::RemoveFromIsrCancel],
+        actions: &[
+            Action::RemoveFromIsr,
+            Action::RemoveFromIsrAgain,
+            Action::RemoveFromIsrCancel,
+        ],
         stages: &[ReadingStage::Acted],
         ..anywhere(
             RecordField::States,
@@ -144,32 +194,68 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
     join_time_varies(
         RecordField::States,
         &[],
-        &["replicas 1 2 3, isr", "replicas 3 2, isr 2 3", "replicas 3 2 1, isr", ""],
+        &[
+            "replicas 1 2 3, isr",
+            "replicas 3 2, isr 2 3",
+            "replicas 3 2 1, isr",
+            "",
+        ],
     ),
     join_time_varies(RecordField::Reassignment, &[], &["adding 3", ""]),
-    join_time_varies(RecordField::Views, &["2", "3"], &["leader 2, isr 2", "leader 2 (old), isr 2", "leader 3, isr 2"]),
-    join_time_varies(RecordField::AcksOne, &["2", "3"], &["ok", "NotLeaderOrFollower"]),
+    join_time_varies(
+        RecordField::Views,
+        &["2", "3"],
+        &[
+            "leader 2, isr 2",
+            "leader 2 (old), isr 2",
+            "leader 3, isr 2",
+        ],
+    ),
+    join_time_varies(
+        RecordField::AcksOne,
+        &["2", "3"],
+        &["ok", "NotLeaderOrFollower"],
+    ),
     join_time_varies(
         RecordField::AcksAll,
         &["2", "3"],
-        &["ok", "NotEnoughReplicas", "RequestTimedOut", "NotLeaderOrFollower"],
+        &[
+            "ok",
+            "NotEnoughReplicas",
+            "RequestTimedOut",
+            "NotLeaderOrFollower",
+        ],
     ),
     join_time_varies(RecordField::LogEnds, &[], &["ahead", "behind", "level"]),
     leader_start_varies(RecordField::AcksOne, &["2"], &["ok", "NotLeaderOrFollower"]),
-    leader_start_varies(RecordField::AcksAll, &["2"], &["ok", "NotLeaderOrFollower", "RequestTimedOut"]),
+    leader_start_varies(
+        RecordField::AcksAll,
+        &["2"],
+        &["ok", "NotLeaderOrFollower", "RequestTimedOut"],
+    ),
     leader_start_varies(RecordField::LogEnds, &["1"], &["ahead", "behind", "level"]),
     AllowedDifference {
         states: &[InitialState::DiskStalled],
         stages: &[ReadingStage::Later],
         brokers: &["1"],
-        ..anywhere(RecordField::LogEnds, &["behind", "level", "silent", "UnknownTopicOrPartition"], DISK_BLOCKS_THREADS)
+        ..anywhere(
+            RecordField::LogEnds,
+            &["behind", "level", "silent", "UnknownTopicOrPartition"],
+            DISK_BLOCKS_THREADS,
+        )
     },
     AllowedDifference {
         states: &[InitialState::Imbalanced],
         stages: &[ReadingStage::Before],
         ..anywhere(
             RecordField::Waits,
-            &["[Under1s]", "[Under3s]", "[Under6s]", "[Under12s]", "[Over12s]"],
+            &[
+                "[Under1s]",
+                "[Under3s]",
+                "[Under6s]",
+                "[Under12s]",
+                "[Over12s]",
+            ],
             REBALANCE_TIME_VARIES,
         )
     },

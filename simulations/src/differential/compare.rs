@@ -1,7 +1,8 @@
-//! Compares a cell from the model with the recorded one. All fields must be equal, except for the allowed differences.
+//! Compares a cell from the model with the recorded one. All fields must be equal, except for the
+//! allowed differences.
 //!
-//! It is random in which order several replicas join or leave an ISR, and in how many records. Consecutive changes of
-//! only ISR and ELR therefore count as one step.
+//! It is random in which order several replicas join or leave an ISR, and in how many records.
+//! Consecutive changes of only ISR and ELR therefore count as one step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -50,35 +51,63 @@ impl RecordField {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{} {} {}", self.state, self.action, self.stage, self.field.name())?;
+        write!(
+            f,
+            "{}/{} {} {}",
+            self.state,
+            self.action,
+            self.stage,
+            self.field.name()
+        )?;
         if let Some(broker) = &self.broker {
             write!(f, " of {broker}")?;
         }
-        write!(f, ": recorded [{}], simulated [{}]", self.recorded, self.simulated)
+        write!(
+            f,
+            ": recorded [{}], simulated [{}]",
+            self.recorded, self.simulated
+        )
     }
 }
 
 /// Returns all differences that are not allowed.
 pub fn differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Difference> {
-    all_differences(recorded, simulated).into_iter().filter(|difference| allowed_by(difference).is_none()).collect()
+    all_differences(recorded, simulated)
+        .into_iter()
+        .filter(|difference| allowed_by(difference).is_none())
+        .collect()
 }
 
 pub fn allowed_by(difference: &Difference) -> Option<&'static AllowedDifference> {
-    allowed_difference::ALLOWED_DIFFERENCES.iter().find(|allowance| allowance.covers(difference))
+    allowed_difference::ALLOWED_DIFFERENCES
+        .iter()
+        .find(|allowance| allowance.covers(difference))
 }
 
 pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Difference> {
     let mut found = Vec::new();
-    let stages =
-        |line: &CellRecord| line.stages.iter().map(|record| record.stage.to_string()).collect::<Vec<_>>().join(" ");
-    let differs = DifferenceContext { state: recorded.state, action: recorded.action, stage: ReadingStage::Before };
+    let stages = |line: &CellRecord| {
+        line.stages
+            .iter()
+            .map(|record| record.stage.to_string())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let differs = DifferenceContext {
+        state: recorded.state,
+        action: recorded.action,
+        stage: ReadingStage::Before,
+    };
     let (left, right) = (stages(recorded), stages(simulated));
     if left != right {
         found.push(differs.difference(RecordField::Stage, left, right));
         return found;
     }
     for (left, right) in recorded.stages.iter().zip(&simulated.stages) {
-        let differs = DifferenceContext { stage: left.stage, ..differs };
+        let differs = DifferenceContext {
+            stage: left.stage,
+            ..differs
+        };
         differs.compare_stages(left, right, &mut found);
     }
     found
@@ -99,19 +128,39 @@ impl DifferenceContext {
             }
         };
         lists(RecordField::Answers, &left.answers, &right.answers);
-        lists(RecordField::States, &merge_isr_steps(&left.states), &merge_isr_steps(&right.states));
+        lists(
+            RecordField::States,
+            &merge_isr_steps(&left.states),
+            &merge_isr_steps(&right.states),
+        );
         if left.reassignment != right.reassignment {
             let text = |reassignment: &Option<String>| reassignment.clone().unwrap_or_default();
-            found.push(self.difference(RecordField::Reassignment, text(&left.reassignment), text(&right.reassignment)));
+            found.push(self.difference(
+                RecordField::Reassignment,
+                text(&left.reassignment),
+                text(&right.reassignment),
+            ));
         }
         let near = |(left, right): (&DurationClass, &DurationClass)| left.is_near(*right);
         if left.waits.len() != right.waits.len() || !left.waits.iter().zip(&right.waits).all(near) {
-            found.push(self.difference(RecordField::Waits, format!("{:?}", left.waits), format!("{:?}", right.waits)));
+            found.push(self.difference(
+                RecordField::Waits,
+                format!("{:?}", left.waits),
+                format!("{:?}", right.waits),
+            ));
         }
         for (field, left, right) in [
             (RecordField::Brokers, &left.brokers, &right.brokers),
-            (RecordField::MetadataLag, &left.metadata_lag, &right.metadata_lag),
-            (RecordField::ListedBrokers, &left.listed_brokers, &right.listed_brokers),
+            (
+                RecordField::MetadataLag,
+                &left.metadata_lag,
+                &right.metadata_lag,
+            ),
+            (
+                RecordField::ListedBrokers,
+                &left.listed_brokers,
+                &right.listed_brokers,
+            ),
             (RecordField::Views, &left.views, &right.views),
             (RecordField::AcksOne, &left.acks_one, &right.acks_one),
             (RecordField::AcksAll, &left.acks_all, &right.acks_all),
@@ -134,14 +183,29 @@ impl DifferenceContext {
             if recorded != simulated {
                 let text = |value: Option<&String>| value.cloned().unwrap_or_default();
                 let difference = self.difference(field, text(recorded), text(simulated));
-                found.push(Difference { broker: Some(key.clone()), ..difference });
+                found.push(Difference {
+                    broker: Some(key.clone()),
+                    ..difference
+                });
             }
         }
     }
 
     fn difference(self, field: RecordField, recorded: String, simulated: String) -> Difference {
-        let Self { state, action, stage } = self;
-        Difference { state, action, stage, field, broker: None, recorded, simulated }
+        let Self {
+            state,
+            action,
+            stage,
+        } = self;
+        Difference {
+            state,
+            action,
+            stage,
+            field,
+            broker: None,
+            recorded,
+            simulated,
+        }
     }
 }
 
@@ -149,15 +213,19 @@ impl DifferenceContext {
 fn merge_isr_steps(steps_in: &[String]) -> Vec<String> {
     let mut merged: Vec<String> = Vec::new();
     for step in steps_in {
-        let isr_step =
-            step.split_once(" e+0 p+").and_then(|(leader, rest)| Some((leader, rest.split_once(", replicas ")?.1)));
+        let isr_step = step
+            .split_once(" e+0 p+")
+            .and_then(|(leader, rest)| Some((leader, rest.split_once(", replicas ")?.1)));
         let Some((leader, rest)) = isr_step else {
             merged.push(step.clone());
             continue;
         };
-        let replicas = rest.split_once(", isr").map_or("", |(replicas, _)| replicas);
+        let replicas = rest
+            .split_once(", isr")
+            .map_or("", |(replicas, _)| replicas);
         let same = |last: &&String| {
-            last.starts_with(&format!("{leader} ")) && last.contains(&format!(", replicas {replicas}, isr"))
+            last.starts_with(&format!("{leader} "))
+                && last.contains(&format!(", replicas {replicas}, isr"))
         };
         match merged.last().filter(same).cloned() {
             Some(last) => {
@@ -168,7 +236,8 @@ fn merge_isr_steps(steps_in: &[String]) -> Vec<String> {
             None => merged.push(step.clone()),
         }
     }
-    // Remove the number of records from single ISR changes too, because another recording may have two of them.
+    // Remove the number of records from single ISR changes too, because another recording may have
+    // two of them.
     for step in &mut merged {
         if let Some((head, rest)) = step.split_once(", replicas ")
             && let Some((steps, _)) = head.split_once(" p+")

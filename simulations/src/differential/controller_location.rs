@@ -14,7 +14,8 @@ pub enum ControllerLocation {
 }
 
 impl ControllerLocation {
-    /// Returns the location that a state needs, or `None` if brokers and controllers run in separate processes.
+    /// Returns the location that a state needs, or `None` if brokers and controllers run in
+    /// separate processes.
     pub fn required_for(state: InitialState) -> Option<Self> {
         match state {
             InitialState::CombinedKilled

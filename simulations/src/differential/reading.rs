@@ -1,7 +1,7 @@
 //! What was read from a cluster at one moment.
 //!
-//! The lab fills these values from the metadata log and from Kafka's answers to clients. The model's tests fill them
-//! from the simulated cluster.
+//! The lab fills these values from the metadata log and from Kafka's answers to clients. The
+//! model's tests fill them from the simulated cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use tanist_model::topology::BrokerState;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Reading {
-    /// The changes of each registration since the last reading. The current state is the last entry, so lists are not
-    /// empty unless the broker was never registered.
+    /// The changes of each registration since the last reading. The current state is the last
+    /// entry, so lists are not empty unless the broker was never registered.
     pub registrations: BTreeMap<BrokerId, Vec<ObservedRegistration>>,
     /// Each broker's position in the metadata log, according to `DescribeQuorum`.
     pub metadata_lag: BTreeMap<BrokerId, MetadataLag>,

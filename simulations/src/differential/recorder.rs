@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::action::Action;
 use super::reading::{
-    CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata, ReadError, Reading,
-    ReassignmentProgress, ReportedPartition,
+    CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata,
+    ReadError, Reading, ReassignmentProgress, ReportedPartition,
 };
 use super::recording::{CellRecord, DurationClass, ReadingStage, StageRecord};
 use super::script::CellBatch;
@@ -24,8 +24,20 @@ pub struct Recorder {
 
 impl Recorder {
     pub fn begin(batch: &CellBatch) -> Self {
-        let line = |action: Action| (action, CellRecord { state: batch.state, action, stages: Vec::new() });
-        Self { lines: batch.cells.iter().copied().map(line).collect(), ..Self::default() }
+        let line = |action: Action| {
+            (
+                action,
+                CellRecord {
+                    state: batch.state,
+                    action,
+                    stages: Vec::new(),
+                },
+            )
+        };
+        Self {
+            lines: batch.cells.iter().copied().map(line).collect(),
+            ..Self::default()
+        }
     }
 
     /// Sets the state after the topics were created. The first reading is compared with it.
@@ -48,8 +60,12 @@ impl Recorder {
     }
 
     pub fn add_reading(&mut self, stage: ReadingStage, reading: &Reading) {
-        let brokers = by_broker(&reading.registrations, |id, changes| self.registration_text(id, changes));
-        let metadata_lag = by_broker(&reading.metadata_lag, |_, lag| metadata_lag_text(*lag).to_owned());
+        let brokers = by_broker(&reading.registrations, |id, changes| {
+            self.registration_text(id, changes)
+        });
+        let metadata_lag = by_broker(&reading.metadata_lag, |_, lag| {
+            metadata_lag_text(*lag).to_owned()
+        });
         let listed_brokers = results_text(&reading.listed_brokers, ids_of_set);
         let empty = CellReading::default();
         for (action, line) in &mut self.lines {
@@ -90,10 +106,13 @@ impl Recorder {
         }
     }
 
-    /// Returns `active`, or `active > fenced > active` if the registration has changed. A star marks a new broker
-    /// epoch.
+    /// Returns `active`, or `active > fenced > active` if the registration has changed. A star
+    /// marks a new broker epoch.
     fn registration_text(&self, id: BrokerId, changes: &[ObservedRegistration]) -> String {
-        let mut epoch = self.last_registrations.get(&id).and_then(|before| before.epoch);
+        let mut epoch = self
+            .last_registrations
+            .get(&id)
+            .and_then(|before| before.epoch);
         let mut words: Vec<String> = Vec::new();
         let before = self.last_registrations.get(&id).copied();
         let mut last = None;
@@ -102,7 +121,11 @@ impl Recorder {
             if last.replace(*registration) == Some(*registration) {
                 continue;
             }
-            let star = if registration.epoch.is_some() && registration.epoch != epoch { "*" } else { "" };
+            let star = if registration.epoch.is_some() && registration.epoch != epoch {
+                "*"
+            } else {
+                ""
+            };
             epoch = registration.epoch.or(epoch);
             words.push(format!("{}{star}", broker_state_text(registration.state)));
         }
@@ -110,15 +133,23 @@ impl Recorder {
     }
 }
 
-fn by_broker<T>(values: &BTreeMap<BrokerId, T>, text: impl Fn(BrokerId, &T) -> String) -> BTreeMap<String, String> {
-    values.iter().map(|(id, value)| (id.0.to_string(), text(*id, value))).collect()
+fn by_broker<T>(
+    values: &BTreeMap<BrokerId, T>,
+    text: impl Fn(BrokerId, &T) -> String,
+) -> BTreeMap<String, String> {
+    values
+        .iter()
+        .map(|(id, value)| (id.0.to_string(), text(*id, value)))
+        .collect()
 }
 
 fn results_text<T>(
     results: &BTreeMap<BrokerId, Result<T, ReadError>>,
     text: impl Fn(&T) -> String,
 ) -> BTreeMap<String, String> {
-    by_broker(results, |_, result| result.as_ref().map_or_else(error_text, &text))
+    by_broker(results, |_, result| {
+        result.as_ref().map_or_else(error_text, &text)
+    })
 }
 
 fn broker_state_text(state: BrokerState) -> &'static str {
@@ -153,7 +184,11 @@ fn ids_of_set(set: &BTreeSet<BrokerId>) -> String {
 
 fn ids<'a>(ids: impl Iterator<Item = &'a BrokerId>) -> String {
     let words: Vec<String> = ids.map(|id| id.0.to_string()).collect();
-    if words.is_empty() { "-".to_owned() } else { words.join(" ") }
+    if words.is_empty() {
+        "-".to_owned()
+    } else {
+        words.join(" ")
+    }
 }
 
 fn leader_text(leader: Option<BrokerId>) -> String {
@@ -193,11 +228,18 @@ fn state_text(state: &PartitionMetadata, last: Option<&ObservedPartition>) -> St
 }
 
 fn reassignment_text(reassignment: &ReassignmentProgress) -> String {
-    format!("adding {}, removing {}", ids_of_set(&reassignment.adding), ids_of_set(&reassignment.removing))
+    format!(
+        "adding {}, removing {}",
+        ids_of_set(&reassignment.adding),
+        ids_of_set(&reassignment.removing)
+    )
 }
 
 /// Returns the current state of a cell's partition, if it exists.
-fn present<'a>(cell: &'a CellReading, before: Option<&'a ObservedPartition>) -> Option<&'a PartitionMetadata> {
+fn present<'a>(
+    cell: &'a CellReading,
+    before: Option<&'a ObservedPartition>,
+) -> Option<&'a PartitionMetadata> {
     match cell.states.last().or(before) {
         Some(ObservedPartition::Exists(state)) => Some(state),
         Some(ObservedPartition::Deleted) | None => None,
@@ -206,23 +248,34 @@ fn present<'a>(cell: &'a CellReading, before: Option<&'a ObservedPartition>) -> 
 
 fn views_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap<String, String> {
     let truth = present(cell, before);
-    let age = |view: &ReportedPartition| match (view.leader_epoch, truth.map(|truth| truth.leader_epoch)) {
-        (Some(reported), Some(now)) if reported < now => " (old)",
-        (_, _) => "",
-    };
+    let age =
+        |view: &ReportedPartition| match (view.leader_epoch, truth.map(|truth| truth.leader_epoch))
+        {
+            (Some(reported), Some(now)) if reported < now => " (old)",
+            (_, _) => "",
+        };
     let text = |view: &ReportedPartition| {
         let leader = leader_text(view.leader);
-        format!("leader {leader}{}, isr {}, offline {}", age(view), ids_of_set(&view.isr), ids_of_set(&view.offline))
+        format!(
+            "leader {leader}{}, isr {}, offline {}",
+            age(view),
+            ids_of_set(&view.isr),
+            ids_of_set(&view.offline)
+        )
     };
     results_text(&cell.views, text)
 }
 
-/// Compares each log end offset with the leader's, or with the highest one if the leader does not answer. The result is
-/// `level`, `behind` or `ahead`.
+/// Compares each log end offset with the leader's, or with the highest one if the leader does not
+/// answer. The result is `level`, `behind` or `ahead`.
 fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap<String, String> {
     let leader = present(cell, before).and_then(|truth| truth.leader);
     let leader_end = leader.and_then(|leader| cell.log_ends.get(&leader)?.as_ref().ok());
-    let longest = cell.log_ends.values().filter_map(|end| end.as_ref().ok()).max();
+    let longest = cell
+        .log_ends
+        .values()
+        .filter_map(|end| end.as_ref().ok())
+        .max();
     let text = |end: &i64| match Some(end).cmp(&leader_end.or(longest)) {
         std::cmp::Ordering::Less => "behind".to_owned(),
         std::cmp::Ordering::Equal => "level".to_owned(),

@@ -1,7 +1,9 @@
-//! The format of recordings: one line of JSON for each cell, both from real Kafka and from the model.
+//! The format of recordings: one line of JSON for each cell, both from real Kafka and from the
+//! model.
 //!
-//! Absolute numbers always differ between two clusters. So a reading is described relative to the one before: how far
-//! an epoch has risen, or whether a log is behind. Durations are rounded to classes.
+//! Absolute numbers always differ between two clusters. So a reading is described relative to the
+//! one before: how far an epoch has risen, or whether a log is behind. Durations are rounded to
+//! classes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +21,9 @@ pub struct CellRecord {
     pub stages: Vec<StageRecord>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum ReadingStage {
@@ -48,7 +52,8 @@ pub struct StageRecord {
     /// How long the awaited changes took.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits: Vec<DurationClass>,
-    /// All states of the partition since the last stage, the current one last. Empty if nothing has changed.
+    /// All states of the partition since the last stage, the current one last. Empty if nothing has
+    /// changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,7 +104,8 @@ impl DurationClass {
         }
     }
 
-    /// Returns whether two classes are equal or neighbours. Similar durations can fall into neighbouring classes.
+    /// Returns whether two classes are equal or neighbours. Similar durations can fall into
+    /// neighbouring classes.
     pub fn is_near(self, other: Self) -> bool {
         let rank = |class: Self| match class {
             Self::Under1s => 0_u8,
@@ -131,8 +137,10 @@ impl Recording {
     pub fn read(text: &str) -> Result<Self, RecordingError> {
         let mut lines = BTreeMap::new();
         for (number, text) in text.lines().enumerate() {
-            let line: CellRecord =
-                serde_json::from_str(text).map_err(|source| RecordingError { line: number + 1, source })?;
+            let line: CellRecord = serde_json::from_str(text).map_err(|source| RecordingError {
+                line: number + 1,
+                source,
+            })?;
             lines.insert((line.state, line.action), line);
         }
         Ok(Self { cells: lines })

@@ -7,8 +7,8 @@ use tanist_model::ids::BrokerId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScriptRequest {
     Elect(ElectionKind),
-    /// `AlterPartitionReassignments` for the cell's partition. Without `replicas`, it cancels the reassignment in
-    /// progress.
+    /// `AlterPartitionReassignments` for the cell's partition. Without `replicas`, it cancels the
+    /// reassignment in progress.
     Reassign {
         replicas: Option<Vec<BrokerId>>,
         factor_change: ReplicationFactorChange,
@@ -21,10 +21,11 @@ pub enum ScriptRequest {
     /// `BrokerHeartbeat` with `WantFence`.
     Fence(BrokerId, HeartbeatEpoch),
     Unregister(BrokerId),
-    /// `IncrementalAlterConfigs`: applies the brokers' replication throttles to all replicas of the cell's topic.
+    /// `IncrementalAlterConfigs`: applies the brokers' replication throttles to all replicas of the
+    /// cell's topic.
     ThrottleAllReplicas,
-    /// `IncrementalAlterConfigs`: limits how fast a leader sends records to followers outside the ISR, in bytes per
-    /// second. `None` means no limit.
+    /// `IncrementalAlterConfigs`: limits how fast a leader sends records to followers outside the
+    /// ISR, in bytes per second. `None` means no limit.
     SetLeaderThrottleRate(BrokerId, Option<u64>),
 }
 

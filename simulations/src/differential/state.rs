@@ -1,6 +1,7 @@
 //! The rows of the table: the state of the cluster before the action.
 //!
-//! Broker 1 is always the faulty broker, and leads the partitions. `script` says how each state is created and healed.
+//! Broker 1 is always the faulty broker, and leads the partitions. `script` says how each state is
+//! created and healed.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ pub enum InitialState {
     Shrunk,
     /// Writes to the leader's log directory block without an error.
     DiskStalled,
-    /// The block device of the leader's log directory has stalled for so long that the page cache no longer hides it.
+    /// The block device of the leader's log directory has stalled for so long that the page cache
+    /// no longer hides it.
     DeviceStalled,
     /// The leader cannot reach any controller, and they have not noticed it yet.
     ControllerCut,
@@ -56,20 +58,24 @@ pub enum InitialState {
     Deleted,
     /// Broker 3 is alive but lags, and a throttle prevents it from catching up.
     Throttled,
-    /// Broker 2 leads although broker 1 is the first replica and healthy. Kafka returns leadership by itself.
+    /// Broker 2 leads although broker 1 is the first replica and healthy. Kafka returns leadership
+    /// by itself.
     Imbalanced,
-    /// The leader was killed together with the active controller. Another controller is active, but has not noticed yet
-    /// that the broker is dead.
+    /// The leader was killed together with the active controller. Another controller is active, but
+    /// has not noticed yet that the broker is dead.
     CombinedKilled,
     /// The same process is stopped instead of killed.
     CombinedStopped,
     /// The same process has completed a controlled shutdown.
     CombinedTerminated,
-    /// The leader was killed together with a standby controller. The active controller has not noticed it yet.
+    /// The leader was killed together with a standby controller. The active controller has not
+    /// noticed it yet.
     CombinedStandbyKilled,
-    /// Writes block on the disk that the leader shared with the active controller. Another controller is active.
+    /// Writes block on the disk that the leader shared with the active controller. Another
+    /// controller is active.
     CombinedDiskStalled,
-    /// The process of the leader and the active controller cannot reach the other controllers, but they can reach it.
+    /// The process of the leader and the active controller cannot reach the other controllers, but
+    /// they can reach it.
     CombinedCut,
 }
 
@@ -78,11 +84,13 @@ impl InitialState {
 
     /// Returns the kind of cluster that this state needs.
     ///
-    /// Some tests must finish before Kafka reacts, so they use Kafka's default timeouts. All others use short ones to
-    /// save time. The states with combined nodes share one kind.
+    /// Some tests must finish before Kafka reacts, so they use Kafka's default timeouts. All others
+    /// use short ones to save time. The states with combined nodes share one kind.
     pub fn cluster_kind(self) -> ClusterKind {
         match self {
-            Self::Killed | Self::Stopped | Self::ControllerCut | Self::Throttled => ClusterKind::Stock,
+            Self::Killed | Self::Stopped | Self::ControllerCut | Self::Throttled => {
+                ClusterKind::Stock
+            }
             Self::DiskStalled => ClusterKind::TunedFreezable,
             Self::DeviceStalled => ClusterKind::TunedStallable,
             Self::Imbalanced => ClusterKind::TunedBalancing,
@@ -101,11 +109,12 @@ impl InitialState {
     }
 }
 
-/// `leader.imbalance.check.interval.seconds`, which is 300 by default. Long enough for the requests between two checks.
+/// `leader.imbalance.check.interval.seconds`, which is 300 by default. Long enough for the requests
+/// between two checks.
 pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The kinds of clusters. Each has three brokers and, except for `Combined`, three separate controllers.
-/// `min.insync.replicas` is 2.
+/// The kinds of clusters. Each has three brokers and, except for `Combined`, three separate
+/// controllers. `min.insync.replicas` is 2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClusterKind {
     /// Session timeout 3 s, heartbeat interval 0.5 s, replica lag limit 5 s.
@@ -120,6 +129,12 @@ pub enum ClusterKind {
 }
 
 impl ClusterKind {
-    pub const ALL: [Self; 6] =
-        [Self::Tuned, Self::TunedFreezable, Self::TunedStallable, Self::TunedBalancing, Self::Stock, Self::Combined];
+    pub const ALL: [Self; 6] = [
+        Self::Tuned,
+        Self::TunedFreezable,
+        Self::TunedStallable,
+        Self::TunedBalancing,
+        Self::Stock,
+        Self::Combined,
+    ];
 }

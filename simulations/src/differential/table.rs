@@ -28,24 +28,41 @@ pub fn skip_reason(state: InitialState, action: Action) -> Option<&'static str> 
             Some("there is nothing to cancel while all replicas are in sync: see shrunk")
         }
         (InitialState::Healthy, _) => None,
-        (_, Action::Restart) => {
-            Some("only healthy brokers are restarted, because each state has its own recovery: see healthy")
-        }
+        (_, Action::Restart) => Some(
+            "only healthy brokers are restarted, because each state has its own recovery: see \
+             healthy",
+        ),
         (InitialState::Leaderless, Action::ReorderUnclean) => None,
         (InitialState::Shrunk | InitialState::UnderMinIsr, Action::ReorderUnclean) => None,
-        (_, Action::ReorderUnclean) => Some("a partition with a leader refuses an unclean election: see unclean"),
+        (_, Action::ReorderUnclean) => {
+            Some("a partition with a leader refuses an unclean election: see unclean")
+        }
         (InitialState::ClientFrozen, Action::None | Action::Preferred | Action::Move) => None,
-        (InitialState::ClientFrozen, _) => Some("controllers and replicas see no difference: see client-cut"),
+        (InitialState::ClientFrozen, _) => {
+            Some("controllers and replicas see no difference: see client-cut")
+        }
         (InitialState::Deleted, action) => deleted(action),
         (InitialState::SoleReplica, action) => sole_replica(action),
         (InitialState::Reassigning, action) => reassigning(action),
-        (InitialState::DeviceStalled, action) => skip_uncovered(action, Coverage::TanistRequests, SEE_DISK_STALLED),
+        (InitialState::DeviceStalled, action) => {
+            skip_uncovered(action, Coverage::TanistRequests, SEE_DISK_STALLED)
+        }
         (InitialState::Imbalanced, Action::None | Action::Preferred | Action::Reorder) => None,
-        (InitialState::Imbalanced, _) => Some("the answer does not depend on the leader: see healthy"),
-        (InitialState::CombinedKilled, action) => skip_uncovered(action, Coverage::TanistRequests, SEE_KILLED),
-        (InitialState::CombinedStopped, action) => skip_uncovered(action, Coverage::TanistRequests, SEE_STOPPED),
-        (InitialState::CombinedTerminated, action) => skip_uncovered(action, Coverage::Minimal, SEE_TERMINATED),
-        (InitialState::CombinedStandbyKilled, action) => skip_uncovered(action, Coverage::Minimal, SEE_KILLED_APART),
+        (InitialState::Imbalanced, _) => {
+            Some("the answer does not depend on the leader: see healthy")
+        }
+        (InitialState::CombinedKilled, action) => {
+            skip_uncovered(action, Coverage::TanistRequests, SEE_KILLED)
+        }
+        (InitialState::CombinedStopped, action) => {
+            skip_uncovered(action, Coverage::TanistRequests, SEE_STOPPED)
+        }
+        (InitialState::CombinedTerminated, action) => {
+            skip_uncovered(action, Coverage::Minimal, SEE_TERMINATED)
+        }
+        (InitialState::CombinedStandbyKilled, action) => {
+            skip_uncovered(action, Coverage::Minimal, SEE_KILLED_APART)
+        }
         (InitialState::CombinedDiskStalled, action) => {
             skip_uncovered(action, Coverage::TanistRequests, SEE_DISK_STALLED_APART)
         }
@@ -72,7 +89,9 @@ fn deleted(action: Action) -> Option<&'static str> {
         | Action::RemoveGuarded
         | Action::AddReplica
         | Action::Replace
-        | Action::UnknownTarget => Some("Kafka looks up the topic before it checks the list: see reorder"),
+        | Action::UnknownTarget => {
+            Some("Kafka looks up the topic before it checks the list: see reorder")
+        }
         Action::CreateTopic => Some("a new topic does not depend on the deleted one: see healthy"),
         Action::FenceStale
         | Action::FenceFuture
@@ -87,9 +106,11 @@ fn deleted(action: Action) -> Option<&'static str> {
 
 fn sole_replica(action: Action) -> Option<&'static str> {
     match action {
-        Action::Reorder | Action::Move | Action::ReorderUnclean | Action::ReorderFence | Action::ReorderUnregister => {
-            Some("a single replica cannot be reordered")
-        }
+        Action::Reorder
+        | Action::Move
+        | Action::ReorderUnclean
+        | Action::ReorderFence
+        | Action::ReorderUnregister => Some("a single replica cannot be reordered"),
         Action::RemoveOnly
         | Action::RemoveToOne
         | Action::RemoveFromIsr
@@ -108,16 +129,19 @@ fn reassigning(action: Action) -> Option<&'static str> {
         | Action::RemoveFromIsr
         | Action::RemoveFromIsrAgain
         | Action::RemoveFromIsrCancel
-        | Action::RemoveGuarded => {
-            Some("the list already has three replicas during the reassignment: see remove-only, reorder")
+        | Action::RemoveGuarded => Some(
+            "the list already has three replicas during the reassignment: see remove-only, reorder",
+        ),
+        Action::ReorderUnclean => {
+            Some("a partition with a leader refuses an unclean election: see unclean")
         }
-        Action::ReorderUnclean => Some("a partition with a leader refuses an unclean election: see unclean"),
         _ => None,
     }
 }
 
 const SEE_DISK_STALLED: &str = "writers then block as on a frozen file system: see disk-stalled";
-const SEE_DISK_STALLED_APART: &str = "the new active controller follows the same rules: see disk-stalled";
+const SEE_DISK_STALLED_APART: &str =
+    "the new active controller follows the same rules: see disk-stalled";
 const SEE_CUT: &str = "the broker can still reach the active controller, its own: see healthy";
 const SEE_KILLED: &str = "the new active controller follows the same rules: see killed";
 const SEE_STOPPED: &str = "the new active controller follows the same rules: see stopped";
@@ -133,7 +157,11 @@ enum Coverage {
     Minimal,
 }
 
-fn skip_uncovered(action: Action, coverage: Coverage, reason: &'static str) -> Option<&'static str> {
+fn skip_uncovered(
+    action: Action,
+    coverage: Coverage,
+    reason: &'static str,
+) -> Option<&'static str> {
     match action {
         Action::None | Action::Fence => None,
         Action::Preferred

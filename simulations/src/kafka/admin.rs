@@ -1,5 +1,5 @@
-//! Executes admin requests on the active controller: elections, reassignments, fencing and topics, with Kafka's error
-//! codes.
+//! Executes admin requests on the active controller: elections, reassignments, fencing and topics,
+//! with Kafka's error codes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,8 @@ use super::build::assign_round_robin;
 use super::events::{ForwardedRequest, ModelEvent};
 use super::partition_change::{Election, PartitionChange, PartitionState};
 use super::protocol::{
-    Answer, ClusterRequest, ElectionKind, Endpoint, NewTopic, OngoingReassignment, Reassignment, ReplicaAssignment,
-    ReplicationFactorChange, Reply, Request,
+    Answer, ClusterRequest, ElectionKind, Endpoint, NewTopic, OngoingReassignment, Reassignment,
+    ReplicaAssignment, ReplicationFactorChange, Reply, Request,
 };
 use super::registry::IsrRemoval;
 use super::spec::{Version, WriteRate};
@@ -26,22 +26,42 @@ const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 pub(super) type ChangeResult = Result<(Answer, usize), ResponseError>;
 
 impl Kafka {
-    /// Executes a request on the active controller. If there is none, tries again until the request times out.
+    /// Executes a request on the active controller. If there is none, tries again until the request
+    /// times out.
     pub(super) fn execute_forwarded(&mut self, forwarded: Box<ForwardedRequest>) {
         if let Some((id, incarnation)) = forwarded.via {
-            let broker = self.brokers.get(&id).filter(|broker| broker.incarnation == incarnation);
-            match broker.map(|broker| (broker.process, self.link_to_active_controller(id).delivers_requests())) {
+            let broker = self
+                .brokers
+                .get(&id)
+                .filter(|broker| broker.incarnation == incarnation);
+            match broker.map(|broker| {
+                (
+                    broker.process,
+                    self.link_to_active_controller(id).delivers_requests(),
+                )
+            }) {
                 Some((ProcessState::Running, true)) => {}
-                Some((ProcessState::Running | ProcessState::Stopped, _)) => return self.retry_forwarding(forwarded),
+                Some((ProcessState::Running | ProcessState::Stopped, _)) => {
+                    return self.retry_forwarding(forwarded);
+                }
                 Some((ProcessState::Dead, _)) | None => return,
             }
         } else {
-            let endpoint = self.connections.get(&forwarded.socket).map(|connection| connection.id.endpoint);
+            let endpoint = self
+                .connections
+                .get(&forwarded.socket)
+                .map(|connection| connection.id.endpoint);
             if endpoint.is_some() && endpoint != self.active_controller.map(Endpoint::Controller) {
-                return self.answer(forwarded.socket, Answer::Error(ResponseError::NotController), timing::PING_WORK);
+                return self.answer(
+                    forwarded.socket,
+                    Answer::Error(ResponseError::NotController),
+                    timing::PING_WORK,
+                );
             }
         }
-        let Some(active) = self.working_controller() else { return self.retry_forwarding(forwarded) };
+        let Some(active) = self.working_controller() else {
+            return self.retry_forwarding(forwarded);
+        };
         let (answer, records) = match &forwarded.request {
             ClusterRequest::DescribeQuorum => (self.describe_quorum(active), None),
             ClusterRequest::Shared(Request::ListReassignments) => (self.reassignments(), None),
@@ -49,68 +69,111 @@ impl Kafka {
                 let (answer, records) = self.execute(request);
                 self.note_late_failovers(forwarded.socket, request);
                 // The controller waits for no commit if it has changed no partition.
-                let is_unchanged = records == 0 && matches!(answer, Answer::Reply(Reply::PartitionResults(_)));
+                let is_unchanged =
+                    records == 0 && matches!(answer, Answer::Reply(Reply::PartitionResults(_)));
                 (answer, (!is_unchanged).then_some(records))
             }
         };
         let answered = match records {
             None => self.random_time(timing::QUORUM_WORK),
-            Some(records) => self.random_time(timing::ADMIN_ANSWER).plus(scale(timing::ADMIN_PER_RECORD, records)),
+            Some(records) => self
+                .random_time(timing::ADMIN_ANSWER)
+                .plus(scale(timing::ADMIN_PER_RECORD, records)),
         };
         let epoch = self.quorum_epoch;
-        self.schedule_at(answered, ModelEvent::ControllerAnswered(epoch, forwarded, Box::new(answer)));
+        self.schedule_at(
+            answered,
+            ModelEvent::ControllerAnswered(epoch, forwarded, Box::new(answer)),
+        );
     }
 
     fn retry_forwarding(&mut self, forwarded: Box<ForwardedRequest>) {
         if forwarded.deadline <= self.now {
-            return self.answer(forwarded.socket, Answer::Error(ResponseError::RequestTimedOut), timing::PING_WORK);
+            return self.answer(
+                forwarded.socket,
+                Answer::Error(ResponseError::RequestTimedOut),
+                timing::PING_WORK,
+            );
         }
-        self.schedule_at(self.now.plus(timing::FORWARD_RETRY), ModelEvent::RequestForwarded(forwarded));
+        self.schedule_at(
+            self.now.plus(timing::FORWARD_RETRY),
+            ModelEvent::RequestForwarded(forwarded),
+        );
     }
 
-    /// Returns the controller's answer. If the controller has changed meanwhile, the forwarding broker sends the
-    /// request again, although it has already taken effect.
+    /// Returns the controller's answer. If the controller has changed meanwhile, the forwarding
+    /// broker sends the request again, although it has already taken effect.
     pub(super) fn return_answer(
         &mut self,
         epoch: super::events::QuorumEpoch,
         forwarded: Box<ForwardedRequest>,
         answer: Box<Answer>,
     ) {
-        let reachable = forwarded.via.is_none_or(|(id, _)| self.link_to_active_controller(id).delivers_answers());
-        if forwarded.via.is_some() && (epoch != self.quorum_epoch || self.working_controller().is_none() || !reachable)
+        let reachable = forwarded
+            .via
+            .is_none_or(|(id, _)| self.link_to_active_controller(id).delivers_answers());
+        if forwarded.via.is_some()
+            && (epoch != self.quorum_epoch || self.working_controller().is_none() || !reachable)
         {
             return self.retry_forwarding(forwarded);
         }
-        self.connections.entry(forwarded.socket).and_modify(|connection| connection.forwarded_at = Some(self.now));
+        self.connections
+            .entry(forwarded.socket)
+            .and_modify(|connection| connection.forwarded_at = Some(self.now));
         self.finish_request(forwarded.socket, answer);
     }
 
     fn execute(&mut self, request: &ClusterRequest) -> (Answer, usize) {
         let changed = match request {
-            ClusterRequest::Shared(Request::ElectLeaders { kind, partitions }) => self.elect_leaders(*kind, partitions),
-            ClusterRequest::Shared(Request::Reassign { reassignments, factor_change }) => {
-                Ok(self.reassign(reassignments, *factor_change))
+            ClusterRequest::Shared(Request::ElectLeaders { kind, partitions }) => {
+                self.elect_leaders(*kind, partitions)
             }
+            ClusterRequest::Shared(Request::Reassign {
+                reassignments,
+                factor_change,
+            }) => Ok(self.reassign(reassignments, *factor_change)),
             ClusterRequest::Shared(Request::CheckReplica { partition, broker }) => {
-                let alone = Reassignment { partition: *partition, replicas: Some(vec![*broker]) };
+                let alone = Reassignment {
+                    partition: *partition,
+                    replicas: Some(vec![*broker]),
+                };
                 Ok(self.reassign(&[alone], ReplicationFactorChange::Forbidden))
             }
-            ClusterRequest::FenceBroker { broker, epoch } => {
-                self.fence_by_heartbeat(*broker, *epoch).map(done).ok_or(ResponseError::StaleBrokerEpoch)
+            ClusterRequest::FenceBroker { broker, epoch } => self
+                .fence_by_heartbeat(*broker, *epoch)
+                .map(done)
+                .ok_or(ResponseError::StaleBrokerEpoch),
+            ClusterRequest::Shared(Request::UnregisterBroker(broker)) => {
+                self.execute_unregistration(*broker)
             }
-            ClusterRequest::Shared(Request::UnregisterBroker(broker)) => self.execute_unregistration(*broker),
-            ClusterRequest::Shared(Request::AlterSettings(settings)) => self.alter_settings(settings),
-            ClusterRequest::Shared(Request::CreatePartitions { topic, existing, replicas }) => {
-                self.create_partitions(*topic, usize::try_from(*existing).unwrap_or(usize::MAX), replicas)
+            ClusterRequest::Shared(Request::AlterSettings(settings)) => {
+                self.alter_settings(settings)
             }
-            ClusterRequest::Shared(Request::CreateTopic(topic)) => self.create_topic_with_settings(topic),
-            ClusterRequest::CreateTopic(topic) => {
-                self.create_topic(topic).map(|(id, records)| (Answer::TopicCreated(id), records))
+            ClusterRequest::Shared(Request::CreatePartitions {
+                topic,
+                existing,
+                replicas,
+            }) => self.create_partitions(
+                *topic,
+                usize::try_from(*existing).unwrap_or(usize::MAX),
+                replicas,
+            ),
+            ClusterRequest::Shared(Request::CreateTopic(topic)) => {
+                self.create_topic_with_settings(topic)
             }
+            ClusterRequest::CreateTopic(topic) => self
+                .create_topic(topic)
+                .map(|(id, records)| (Answer::TopicCreated(id), records)),
             ClusterRequest::DeleteTopic(topic) => self.delete_topic(*topic),
-            ClusterRequest::SetMinIsr { topic, min_isr } => self.set_min_isr(*topic, Some(*min_isr)),
-            ClusterRequest::SetThrottleRates { broker, rates } => self.set_throttle_rates(*broker, *rates),
-            ClusterRequest::SetThrottledReplicas { topic, throttled } => self.set_throttled_replicas(*topic, throttled),
+            ClusterRequest::SetMinIsr { topic, min_isr } => {
+                self.set_min_isr(*topic, Some(*min_isr))
+            }
+            ClusterRequest::SetThrottleRates { broker, rates } => {
+                self.set_throttle_rates(*broker, *rates)
+            }
+            ClusterRequest::SetThrottledReplicas { topic, throttled } => {
+                self.set_throttled_replicas(*topic, throttled)
+            }
             // Other requests are answered elsewhere.
             _ => Err(ResponseError::InvalidRequest),
         };
@@ -121,14 +184,19 @@ impl Kafka {
         if RECORDS_PER_REQUEST_MAX <= self.changes_without(broker, IsrRemoval::Unregistered).len() {
             return Err(ResponseError::PolicyViolation);
         }
-        self.unregister(broker).map(done).ok_or(ResponseError::BrokerIdNotRegistered)
+        self.unregister(broker)
+            .map(done)
+            .ok_or(ResponseError::BrokerIdNotRegistered)
     }
 
     fn elect_leaders(&mut self, kind: ElectionKind, partitions: &[PartitionId]) -> ChangeResult {
         let mut outcomes = BTreeMap::new();
         let mut changes: Vec<(PartitionIndex, PartitionState)> = Vec::new();
         for id in partitions.iter().copied() {
-            let outcome = self.elect_leader(kind, id).map(|change| changes.push(change)).err();
+            let outcome = self
+                .elect_leader(kind, id)
+                .map(|change| changes.push(change))
+                .err();
             outcomes.insert(id, outcome);
         }
         if RECORDS_PER_REQUEST_MAX < changes.len() {
@@ -146,8 +214,14 @@ impl Kafka {
         kind: ElectionKind,
         id: PartitionId,
     ) -> Result<(PartitionIndex, PartitionState), ResponseError> {
-        let index = *self.catalogue.partitions.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let partition = self.partition(index).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let index = *self
+            .catalogue
+            .partitions
+            .get(&id)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let partition = self
+            .partition(index)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
         let (election, needless, refusal) = match kind {
             ElectionKind::Preferred => (
@@ -155,27 +229,37 @@ impl Kafka {
                 state.leader.is_some() && state.leader == state.replicas.first().copied(),
                 ResponseError::PreferredLeaderNotAvailable,
             ),
-            ElectionKind::Unclean => {
-                (Election::Unclean, state.leader.is_some(), ResponseError::EligibleLeadersNotAvailable)
-            }
+            ElectionKind::Unclean => (
+                Election::Unclean,
+                state.leader.is_some(),
+                ResponseError::EligibleLeadersNotAvailable,
+            ),
         };
         if needless {
             return Err(ResponseError::ElectionNotNeeded);
         }
-        let change = PartitionChange::new(self, partition).electing(election).build();
+        let change = PartitionChange::new(self, partition)
+            .electing(election)
+            .build();
         change.map(|state| (index, state)).ok_or(refusal)
     }
 
-    /// Computes every change from the present state and commits all of them together. So if a partition occurs twice, its
-    /// second change only replaces the fields that it sets.
-    fn reassign(&mut self, reassignments: &[Reassignment], factor_change: ReplicationFactorChange) -> (Answer, usize) {
+    /// Computes every change from the present state and commits all of them together. So if a
+    /// partition occurs twice, its second change only replaces the fields that it sets.
+    fn reassign(
+        &mut self,
+        reassignments: &[Reassignment],
+        factor_change: ReplicationFactorChange,
+    ) -> (Answer, usize) {
         let mut outcomes = BTreeMap::new();
         let mut changes: BTreeMap<PartitionIndex, PartitionState> = BTreeMap::new();
         let mut records = 0;
         for reassignment in reassignments {
             let outcome = match self.reassign_partition(reassignment, factor_change) {
                 Ok(None) => None,
-                Ok(Some(_)) if RECORDS_PER_REQUEST_MAX <= records => Some(ResponseError::UnknownServerError),
+                Ok(Some(_)) if RECORDS_PER_REQUEST_MAX <= records => {
+                    Some(ResponseError::UnknownServerError)
+                }
                 Ok(Some((index, change))) => {
                     records += 1;
                     let both = match (changes.remove(&index), self.partition(index)) {
@@ -202,36 +286,57 @@ impl Kafka {
         reassignment: &Reassignment,
         factor_change: ReplicationFactorChange,
     ) -> Result<Option<(PartitionIndex, PartitionState)>, ResponseError> {
-        let index =
-            *self.catalogue.partitions.get(&reassignment.partition).ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let partition = self.partition(index).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let index = *self
+            .catalogue
+            .partitions
+            .get(&reassignment.partition)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let partition = self
+            .partition(index)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
         let change = PartitionChange::new(self, partition).electing(self.automatic_election());
         let Some(wanted) = &reassignment.replicas else {
             if !state.is_reassigning() {
                 return Err(ResponseError::NoReassignmentInProgress);
             }
-            let left = state.isr.iter().any(|broker| !state.adding.contains(broker));
+            let left = state
+                .isr
+                .iter()
+                .any(|broker| !state.adding.contains(broker));
             if !left && !self.settings.unclean_election {
                 return Err(ResponseError::InvalidReplicaAssignment);
             }
-            return Ok(change.cancel_reassignment().build().map(|state| (index, state)));
+            return Ok(change
+                .cancel_reassignment()
+                .build()
+                .map(|state| (index, state)));
         };
         self.check_replicas(wanted)?;
-        let current_count = state.replicas.iter().filter(|broker| !state.removing.contains(broker)).count();
+        let current_count = state
+            .replicas
+            .iter()
+            .filter(|broker| !state.removing.contains(broker))
+            .count();
         if factor_change == ReplicationFactorChange::Forbidden
             && self.version != Version::V3_9
             && current_count != wanted.len()
         {
             return Err(ResponseError::InvalidReplicationFactor);
         }
-        Ok(change.reassign_to(wanted).build().map(|state| (index, state)))
+        Ok(change
+            .reassign_to(wanted)
+            .build()
+            .map(|state| (index, state)))
     }
 
-    /// Checks that each replica is listed once, registered and not cordoned (KAFKA-20832). It may be fenced.
+    /// Checks that each replica is listed once, registered and not cordoned (KAFKA-20832). It may
+    /// be fenced.
     fn check_replicas(&self, wanted: &[BrokerId]) -> Result<(), ResponseError> {
         let distinct: BTreeSet<&BrokerId> = wanted.iter().collect();
-        let known = wanted.iter().all(|broker| self.registrations.contains_key(broker) && !self.is_cordoned(*broker));
+        let known = wanted
+            .iter()
+            .all(|broker| self.registrations.contains_key(broker) && !self.is_cordoned(*broker));
         if wanted.is_empty() || distinct.len() != wanted.len() || !known {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
@@ -240,30 +345,58 @@ impl Kafka {
 
     /// Returns whether all log directories of the broker are cordoned (KIP-1066).
     pub(super) fn is_cordoned(&self, id: BrokerId) -> bool {
-        Version::V4_3 <= self.version && self.brokers.get(&id).is_some_and(|broker| broker.is_cordoned)
+        Version::V4_3 <= self.version
+            && self
+                .brokers
+                .get(&id)
+                .is_some_and(|broker| broker.is_cordoned)
     }
 
     fn reassignments(&self) -> Answer {
-        let reassigning =
-            self.partitions.iter().filter(|partition| partition.exists && partition.state.is_reassigning());
+        let reassigning = self
+            .partitions
+            .iter()
+            .filter(|partition| partition.exists && partition.state.is_reassigning());
         let ongoing = |partition: &super::state::Partition| OngoingReassignment {
             replicas: partition.state.replicas.clone(),
             adding: partition.state.adding.clone(),
             removing: partition.state.removing.clone(),
         };
-        Reply::Reassignments(reassigning.map(|partition| (partition.id, ongoing(partition))).collect()).into()
+        Reply::Reassignments(
+            reassigning
+                .map(|partition| (partition.id, ongoing(partition)))
+                .collect(),
+        )
+        .into()
     }
 
-    pub(super) fn create_topic(&mut self, wanted: &NewTopic) -> Result<(TopicId, usize), ResponseError> {
-        if self.catalogue.topics.values().any(|topic| topic.name == wanted.name) {
+    pub(super) fn create_topic(
+        &mut self,
+        wanted: &NewTopic,
+    ) -> Result<(TopicId, usize), ResponseError> {
+        if self
+            .catalogue
+            .topics
+            .values()
+            .any(|topic| topic.name == wanted.name)
+        {
             return Err(ResponseError::TopicAlreadyExists);
         }
         let lists = match &wanted.assignment {
-            ReplicaAssignment::RoundRobin { partitions: 0, .. } => return Err(ResponseError::InvalidPartitions),
-            ReplicaAssignment::RoundRobin { partitions, factor } => self.place_replicas(*partitions, *factor)?,
+            ReplicaAssignment::RoundRobin { partitions: 0, .. } => {
+                return Err(ResponseError::InvalidPartitions);
+            }
+            ReplicaAssignment::RoundRobin { partitions, factor } => {
+                self.place_replicas(*partitions, *factor)?
+            }
             ReplicaAssignment::Explicit(lists) => {
-                lists.iter().try_for_each(|list| self.check_replicas(list))?;
-                if lists.iter().any(|list| Some(list.len()) != lists.first().map(Vec::len)) {
+                lists
+                    .iter()
+                    .try_for_each(|list| self.check_replicas(list))?;
+                if lists
+                    .iter()
+                    .any(|list| Some(list.len()) != lists.first().map(Vec::len))
+                {
                     // "inconsistent replication factor between partitions"
                     return Err(ResponseError::InvalidReplicaAssignment);
                 }
@@ -283,25 +416,49 @@ impl Kafka {
         self.topics_created = self.topics_created.saturating_add(1);
         let mut id = [0xee; 16];
         let number = self.topics_created.to_be_bytes();
-        id.iter_mut().rev().zip(number.iter().rev()).for_each(|(to, from)| *to = *from);
-        let topic = Topic { name: wanted.name.clone(), min_isr: wanted.min_isr, ..Topic::default() };
+        id.iter_mut()
+            .rev()
+            .zip(number.iter().rev())
+            .for_each(|(to, from)| *to = *from);
+        let topic = Topic {
+            name: wanted.name.clone(),
+            min_isr: wanted.min_isr,
+            ..Topic::default()
+        };
         let indexes = self.add_topic(TopicId(id), topic, &lists);
         Ok((TopicId(id), self.append_new_partitions(&indexes)))
     }
 
-    fn create_partitions(&mut self, id: TopicId, existing: usize, lists: &[Vec<BrokerId>]) -> ChangeResult {
-        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
+    fn create_partitions(
+        &mut self,
+        id: TopicId,
+        existing: usize,
+        lists: &[Vec<BrokerId>],
+    ) -> ChangeResult {
+        let topic = self
+            .catalogue
+            .topics
+            .get(&id)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let (count, first) = (topic.partitions.len(), topic.partitions.first().copied());
         if existing.saturating_add(lists.len()) <= count {
             return Err(ResponseError::InvalidPartitions);
         }
-        let factor = first.and_then(|index| self.partition(index)).map(|partition| partition.state.replicas.len());
+        let factor = first
+            .and_then(|index| self.partition(index))
+            .map(|partition| partition.state.replicas.len());
         let active = |broker: &BrokerId| self.is_active(*broker);
         // Kafka compares the number of lists with the number of new partitions.
-        if existing != count || lists.iter().any(|list| Some(list.len()) != factor || !list.iter().any(active)) {
+        if existing != count
+            || lists
+                .iter()
+                .any(|list| Some(list.len()) != factor || !list.iter().any(active))
+        {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
-        lists.iter().try_for_each(|list| self.check_replicas(list))?;
+        lists
+            .iter()
+            .try_for_each(|list| self.check_replicas(list))?;
         let indexes = self.add_partitions(id, lists);
         Ok(done(self.append_new_partitions(&indexes)))
     }
@@ -309,17 +466,26 @@ impl Kafka {
     /// Appends new partitions to the metadata log and returns their number.
     fn append_new_partitions(&mut self, indexes: &[PartitionIndex]) -> usize {
         let states = |index: &PartitionIndex| {
-            self.partition(*index).map(|partition| (*index, PartitionState::clone(&partition.state)))
+            self.partition(*index)
+                .map(|partition| (*index, PartitionState::clone(&partition.state)))
         };
-        let changes: Vec<(PartitionIndex, PartitionState)> = indexes.iter().filter_map(states).collect();
+        let changes: Vec<(PartitionIndex, PartitionState)> =
+            indexes.iter().filter_map(states).collect();
         let records = changes.len();
         self.append_changes(changes, 1);
         records
     }
 
-    fn place_replicas(&self, partitions: u32, factor: u16) -> Result<Vec<Vec<BrokerId>>, ResponseError> {
+    fn place_replicas(
+        &self,
+        partitions: u32,
+        factor: u16,
+    ) -> Result<Vec<Vec<BrokerId>>, ResponseError> {
         let of = |fence: FenceState| {
-            self.registrations.iter().filter(move |(_, registration)| registration.fence == fence).map(|(id, _)| *id)
+            self.registrations
+                .iter()
+                .filter(move |(_, registration)| registration.fence == fence)
+                .map(|(id, _)| *id)
         };
         let unfenced: Vec<BrokerId> = of(FenceState::Unfenced).collect();
         let brokers = if usize::from(factor) <= unfenced.len() {
@@ -335,7 +501,11 @@ impl Kafka {
 
     fn delete_topic(&mut self, id: TopicId) -> ChangeResult {
         // Save the old metadata for outdated brokers before the topic is removed from it.
-        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicId)?;
+        let topic = self
+            .catalogue
+            .topics
+            .get(&id)
+            .ok_or(ResponseError::UnknownTopicId)?;
         let indexes = topic.partitions.clone();
         self.save_stale_views();
         self.catalogue.topics.remove(&id);
@@ -358,7 +528,11 @@ impl Kafka {
         if min_isr == Some(0) {
             return Err(ResponseError::InvalidConfig);
         }
-        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let topic = self
+            .catalogue
+            .topics
+            .get(&id)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let indexes = topic.partitions.clone();
         self.append_all_writes_until_now(&indexes);
         self.save_stale_views();
@@ -367,11 +541,22 @@ impl Kafka {
         }
         // A changed minimum clears the ELR, because its members were eligible under the old one.
         let cleared = |index: &PartitionIndex| {
-            let state = &self.partition(*index).filter(|partition| !partition.state.elr.is_empty())?.state;
+            let state = &self
+                .partition(*index)
+                .filter(|partition| !partition.state.elr.is_empty())?
+                .state;
             let partition_epoch = state.partition_epoch.saturating_add(1);
-            Some((*index, PartitionState { elr: Vec::new(), partition_epoch, ..PartitionState::clone(state) }))
+            Some((
+                *index,
+                PartitionState {
+                    elr: Vec::new(),
+                    partition_epoch,
+                    ..PartitionState::clone(state)
+                },
+            ))
         };
-        let changes: Vec<(PartitionIndex, PartitionState)> = indexes.iter().filter_map(cleared).collect();
+        let changes: Vec<(PartitionIndex, PartitionState)> =
+            indexes.iter().filter_map(cleared).collect();
         let records = changes.len();
         self.append_changes(changes, 1);
         Ok(done(records))

@@ -11,8 +11,9 @@ use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
 use super::spec::{BrokerSpec, ClusterSpec, TopicSpec};
 use super::state::{
-    Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown, Controller, DiskState,
-    FenceState, FetchState, IncarnationId, Partition, PartitionIndex, ProcessState, Replica, Shutdown, Topic,
+    Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown,
+    Controller, DiskState, FenceState, FetchState, IncarnationId, Partition, PartitionIndex,
+    ProcessState, Replica, Shutdown, Topic,
 };
 use super::throttle::Quotas;
 use super::{log::Log, timing};
@@ -21,17 +22,25 @@ use crate::sim_rng::SimRng;
 use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
 use tanist_model::topology::Topology;
 
-/// A new metadata log contains some records before the first broker registers. Their exact number does not matter.
+/// A new metadata log contains some records before the first broker registers. Their exact number
+/// does not matter.
 const INITIAL_METADATA_RECORDS: u64 = 10;
 
 impl Kafka {
-    /// Creates a cluster in which all brokers are registered, all replicas are in sync and the first replicas lead.
+    /// Creates a cluster in which all brokers are registered, all replicas are in sync and the
+    /// first replicas lead.
     ///
     /// Replica lists may name unknown brokers. Kafka keeps them, too.
     pub fn new(spec: &ClusterSpec, seed: u64) -> Self {
-        let empty = Arc::new(Topology { cluster: spec.cluster.clone(), ..Topology::default() });
-        let controller =
-            Controller { process: ProcessState::Running, incarnation: 0, following_since: Some(spec.start) };
+        let empty = Arc::new(Topology {
+            cluster: spec.cluster.clone(),
+            ..Topology::default()
+        });
+        let controller = Controller {
+            process: ProcessState::Running,
+            incarnation: 0,
+            following_since: Some(spec.start),
+        };
         let mut kafka = Self {
             version: spec.version,
             settings: spec.settings,
@@ -43,7 +52,11 @@ impl Kafka {
             last_call: 0,
             last_incarnation: 0,
             triggered_faults: Vec::new(),
-            controllers: spec.controllers.iter().map(|id| (*id, controller)).collect(),
+            controllers: spec
+                .controllers
+                .iter()
+                .map(|id| (*id, controller))
+                .collect(),
             active_controller: spec.controllers.first().copied(),
             quorum_epoch: QuorumEpoch(1),
             controller_active_since: spec.start,
@@ -73,10 +86,17 @@ impl Kafka {
             postponed: BTreeMap::new(),
             availability_version: 0,
         };
-        spec.brokers.iter().for_each(|broker| kafka.add_initial_broker(broker));
-        spec.topics.iter().for_each(|topic| kafka.add_initial_topic(topic));
+        spec.brokers
+            .iter()
+            .for_each(|broker| kafka.add_initial_broker(broker));
+        spec.topics
+            .iter()
+            .for_each(|topic| kafka.add_initial_topic(topic));
         kafka.metadata_log_end_before = kafka.metadata_log_end;
-        kafka.brokers.values_mut().for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end);
+        kafka
+            .brokers
+            .values_mut()
+            .for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end);
         kafka.schedule_controller_tasks();
         kafka
     }
@@ -127,8 +147,10 @@ impl Kafka {
             quotas: Quotas::default(),
         };
         self.brokers.insert(spec.id, broker);
-        // Brokers send heartbeats and check followers at different times, so start each at a random time.
-        let first_heartbeat = self.random_time((std::time::Duration::ZERO, self.settings.heartbeat_interval));
+        // Brokers send heartbeats and check followers at different times, so start each at a random
+        // time.
+        let first_heartbeat =
+            self.random_time((std::time::Duration::ZERO, self.settings.heartbeat_interval));
         self.schedule_broker_task(first_heartbeat, spec.id, BrokerTask::SendHeartbeat);
         self.schedule_first_lag_check(spec.id);
     }
@@ -146,13 +168,24 @@ impl Kafka {
                 assign_round_robin(&brokers, *partitions, *factor)
             }
         };
-        self.metadata_log_end =
-            self.metadata_log_end.saturating_add(u64::try_from(lists.len()).unwrap_or(0)).saturating_add(1);
-        let topic = Topic { name: spec.name.clone(), min_isr: spec.min_isr, ..Topic::default() };
+        self.metadata_log_end = self
+            .metadata_log_end
+            .saturating_add(u64::try_from(lists.len()).unwrap_or(0))
+            .saturating_add(1);
+        let topic = Topic {
+            name: spec.name.clone(),
+            min_isr: spec.min_isr,
+            ..Topic::default()
+        };
         let indexes = self.add_topic(spec.id, topic, &lists);
-        let written = spec.written_partitions.and_then(|count| usize::try_from(count).ok()).unwrap_or(lists.len());
+        let written = spec
+            .written_partitions
+            .and_then(|count| usize::try_from(count).ok())
+            .unwrap_or(lists.len());
         for (number, index) in indexes.into_iter().enumerate() {
-            let Some(partition) = self.partitions.get_mut(index.0) else { continue };
+            let Some(partition) = self.partitions.get_mut(index.0) else {
+                continue;
+            };
             if lists.len().saturating_sub(written) <= number {
                 partition.write_rate = spec.write_rate;
             }
@@ -168,24 +201,44 @@ impl Kafka {
     }
 
     /// Adds a topic with these replica lists.
-    pub(super) fn add_topic(&mut self, id: TopicId, topic: Topic, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
+    pub(super) fn add_topic(
+        &mut self,
+        id: TopicId,
+        topic: Topic,
+        lists: &[Vec<BrokerId>],
+    ) -> Vec<PartitionIndex> {
         self.catalogue.topics.insert(id, topic);
         self.add_partitions(id, lists)
     }
 
     /// Adds partitions with these replica lists to a topic. Active brokers are in the ISR.
-    pub(super) fn add_partitions(&mut self, topic: TopicId, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
-        let existing = self.catalogue.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
+    pub(super) fn add_partitions(
+        &mut self,
+        topic: TopicId,
+        lists: &[Vec<BrokerId>],
+    ) -> Vec<PartitionIndex> {
+        let existing = self
+            .catalogue
+            .topics
+            .get(&topic)
+            .map_or(0, |topic| topic.partitions.len());
         let mut indexes = Vec::new();
         for (number, replicas) in (existing..).zip(lists) {
-            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| self.is_active(**broker)).copied().collect();
+            let isr: Vec<BrokerId> = replicas
+                .iter()
+                .filter(|broker| self.is_active(**broker))
+                .copied()
+                .collect();
             let state = PartitionState {
                 leader: isr.first().copied(),
                 replicas: replicas.clone(),
                 isr,
                 ..PartitionState::default()
             };
-            let id = PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) };
+            let id = PartitionId {
+                topic,
+                number: i32::try_from(number).unwrap_or(i32::MAX),
+            };
             let index = PartitionIndex(self.partitions.len());
             self.partitions.push(Partition {
                 id,
@@ -210,8 +263,19 @@ impl Kafka {
         indexes
     }
 
-    pub(super) fn add_replica(&mut self, index: PartitionIndex, id: BrokerId, view: &Arc<PartitionState>) {
-        let Some((partition, broker)) = self.partitions.get_mut(index.0).zip(self.brokers.get_mut(&id)) else { return };
+    pub(super) fn add_replica(
+        &mut self,
+        index: PartitionIndex,
+        id: BrokerId,
+        view: &Arc<PartitionState>,
+    ) {
+        let Some((partition, broker)) = self
+            .partitions
+            .get_mut(index.0)
+            .zip(self.brokers.get_mut(&id))
+        else {
+            return;
+        };
         broker.hosted.insert(index);
         partition.replicas.push(Replica {
             broker: id,
@@ -225,12 +289,21 @@ impl Kafka {
     }
 
     fn start_caught_up(&mut self, index: PartitionIndex) {
-        let Some(partition) = self.partition_mut(index) else { return };
-        let leader = partition.state.leader;
-        let Some(log) = leader.and_then(|leader| partition.replica(leader)).map(|replica| replica.log.clone()) else {
+        let Some(partition) = self.partition_mut(index) else {
             return;
         };
-        for replica in partition.replicas.iter_mut().filter(|replica| Some(replica.broker) != leader) {
+        let leader = partition.state.leader;
+        let Some(log) = leader
+            .and_then(|leader| partition.replica(leader))
+            .map(|replica| replica.log.clone())
+        else {
+            return;
+        };
+        for replica in partition
+            .replicas
+            .iter_mut()
+            .filter(|replica| Some(replica.broker) != leader)
+        {
             replica.log.copy_from(&log);
             replica.fetch_state = FetchState::CaughtUp;
         }
@@ -240,14 +313,30 @@ impl Kafka {
         self.schedule_controller_task(timing::NO_OP_INTERVAL, ControllerTask::WriteNoOpRecord);
         self.schedule_controller_task(self.session_check_interval(), ControllerTask::CheckSessions);
         if self.settings.auto_rebalance {
-            self.schedule_controller_task(self.settings.rebalance_interval, ControllerTask::RebalanceLeaders);
+            self.schedule_controller_task(
+                self.settings.rebalance_interval,
+                ControllerTask::RebalanceLeaders,
+            );
         }
     }
 }
 
 /// Assigns replicas round robin. Each partition starts one broker further.
-pub(super) fn assign_round_robin(brokers: &[BrokerId], partitions: u32, factor: u16) -> Vec<Vec<BrokerId>> {
+pub(super) fn assign_round_robin(
+    brokers: &[BrokerId],
+    partitions: u32,
+    factor: u16,
+) -> Vec<Vec<BrokerId>> {
     let count = usize::try_from(partitions).unwrap_or(0);
-    let ring = |from: usize| brokers.iter().cycle().skip(from).take(usize::from(factor).min(brokers.len())).copied();
-    (0..count).map(|number| ring(number.checked_rem(brokers.len()).unwrap_or(0)).collect()).collect()
+    let ring = |from: usize| {
+        brokers
+            .iter()
+            .cycle()
+            .skip(from)
+            .take(usize::from(factor).min(brokers.len()))
+            .copied()
+    };
+    (0..count)
+        .map(|number| ring(number.checked_rem(brokers.len()).unwrap_or(0)).collect())
+        .collect()
 }

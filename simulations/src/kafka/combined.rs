@@ -1,8 +1,10 @@
-//! Combined nodes: a broker and a controller with the same ID share a process, a disk and a metadata log.
+//! Combined nodes: a broker and a controller with the same ID share a process, a disk and a
+//! metadata log.
 //!
-//! The rules come from Kafka's code (`KafkaRaftServer`, `SharedServer`, `KafkaRaftClient`) and from the recordings in
-//! `tests/fixtures/kafka_behaviour`, except for stalled devices, which are not recorded. The model leaves out two details: a voter
-//! without a connection does not become a candidate, and a hung controller steps down as soon as another one is active.
+//! The rules come from Kafka's code (`KafkaRaftServer`, `SharedServer`, `KafkaRaftClient`) and from
+//! the recordings in `tests/fixtures/kafka_behaviour`, except for stalled devices, which are not
+//! recorded. The model leaves out two details: a voter without a connection does not become a
+//! candidate, and a hung controller steps down as soon as another one is active.
 
 use std::time::Duration;
 
@@ -70,51 +72,72 @@ impl Kafka {
     }
 
     pub(super) fn apply_fault_to_controller(&mut self, kind: FaultKind, target: FaultTarget) {
-        let Some((id, effect)) = self.controller_effect(kind, target) else { return };
+        let Some((id, effect)) = self.controller_effect(kind, target) else {
+            return;
+        };
         match effect {
-            ControllerEffect::Killed => self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION),
+            ControllerEffect::Killed => {
+                self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION)
+            }
             ControllerEffect::Stopped => self.stop_controller(id),
             ControllerEffect::ShutDown => {}
-            ControllerEffect::LinkOrDisk => self.update_quorum(timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION),
+            ControllerEffect::LinkOrDisk => {
+                self.update_quorum(timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION)
+            }
         }
     }
 
     pub(super) fn heal_fault_of_controller(&mut self, kind: FaultKind, target: FaultTarget) {
-        let Some((id, effect)) = self.controller_effect(kind, target) else { return };
+        let Some((id, effect)) = self.controller_effect(kind, target) else {
+            return;
+        };
         match effect {
             ControllerEffect::Killed | ControllerEffect::ShutDown => self.start_controller(id),
             ControllerEffect::Stopped => self.continue_controller(id),
-            ControllerEffect::LinkOrDisk => self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION),
+            ControllerEffect::LinkOrDisk => {
+                self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION)
+            }
         }
     }
 
-    fn controller_effect(&self, kind: FaultKind, target: FaultTarget) -> Option<(ControllerId, ControllerEffect)> {
-        let FaultTarget::Broker(id) = target else { return None };
-        self.controller_of(id).zip(ControllerEffect::from_broker_fault(kind))
+    fn controller_effect(
+        &self,
+        kind: FaultKind,
+        target: FaultTarget,
+    ) -> Option<(ControllerId, ControllerEffect)> {
+        let FaultTarget::Broker(id) = target else {
+            return None;
+        };
+        self.controller_of(id)
+            .zip(ControllerEffect::from_broker_fault(kind))
     }
 
     /// Returns whether a controller can vote and be elected.
     ///
-    /// On a combined node, broker and controller read the same log. If the broker cannot read it, the controller cannot
-    /// follow the quorum.
+    /// On a combined node, broker and controller read the same log. If the broker cannot read it,
+    /// the controller cannot follow the quorum.
     pub(super) fn can_vote(&self, id: ControllerId) -> bool {
         let follows = self.controllers.get(&id).is_some_and(|controller| {
             controller.process == ProcessState::Running && controller.following_since.is_some()
         });
-        let fetches =
-            |broker| !self.metadata_log_hangs(broker) && self.link_to_active_controller(broker) == Connectivity::Open;
+        let fetches = |broker| {
+            !self.metadata_log_hangs(broker)
+                && self.link_to_active_controller(broker) == Connectivity::Open
+        };
         follows && self.broker_of(id).is_none_or(fetches)
     }
 
-    /// Returns the state of a broker's connection to the active controller. Within one process, it cannot be cut.
+    /// Returns the state of a broker's connection to the active controller. Within one process, it
+    /// cannot be cut.
     pub(super) fn link_to_active_controller(&self, id: BrokerId) -> Connectivity {
         if self.active_controller.is_some() && self.active_controller == self.controller_of(id) {
             return Connectivity::Open;
         }
-        // The thread that writes the metadata log also learns about elections. If the log hangs, the broker keeps
-        // asking the controller that was active before.
-        let missed_election =
-            |broker: &&Broker| self.metadata_log_hangs(id) && broker.last_metadata_fetch < self.controller_active_since;
+        // The thread that writes the metadata log also learns about elections. If the log hangs,
+        // the broker keeps asking the controller that was active before.
+        let missed_election = |broker: &&Broker| {
+            self.metadata_log_hangs(id) && broker.last_metadata_fetch < self.controller_active_since
+        };
         match self.brokers.get(&id) {
             Some(broker) if missed_election(&broker) => Connectivity::Frozen(Direction::Both),
             Some(broker) => broker.controller_link,
@@ -124,8 +147,8 @@ impl Kafka {
 
     /// Returns whether a process cannot continue in the metadata log because of its disk.
     ///
-    /// A broker does not flush this log, so it notices a stalled device only when the file system blocks. A voter
-    /// flushes each record, so it notices within 0.5 s.
+    /// A broker does not flush this log, so it notices a stalled device only when the file system
+    /// blocks. A voter flushes each record, so it notices within 0.5 s.
     pub(super) fn metadata_log_hangs(&self, id: BrokerId) -> bool {
         match self.brokers.get(&id).map(|broker| broker.disk) {
             Some(DiskState::Blocked) => true,
@@ -134,21 +157,28 @@ impl Kafka {
         }
     }
 
-    /// Returns the broker whose disk blocks this controller. Quorum requests and reads of the metadata log then have to
-    /// wait.
+    /// Returns the broker whose disk blocks this controller. Quorum requests and reads of the
+    /// metadata log then have to wait.
     pub(super) fn blocked_by_disk_of(&self, id: ControllerId) -> Option<BrokerId> {
-        self.broker_of(id).filter(|broker| self.metadata_log_hangs(*broker))
+        self.broker_of(id)
+            .filter(|broker| self.metadata_log_hangs(*broker))
     }
 
-    /// Returns a voter's position as the active controller knows it. For a separate controller that takes part in the
-    /// quorum, this is `caught_up`.
+    /// Returns a voter's position as the active controller knows it. For a separate controller that
+    /// takes part in the quorum, this is `caught_up`.
     ///
-    /// Returns `None` if the voter has not fetched since the last election, such as a former active controller that is
-    /// dead or stopped.
-    pub(super) fn voter_position(&self, id: ControllerId, caught_up: FetchPosition) -> Option<FetchPosition> {
+    /// Returns `None` if the voter has not fetched since the last election, such as a former active
+    /// controller that is dead or stopped.
+    pub(super) fn voter_position(
+        &self,
+        id: ControllerId,
+        caught_up: FetchPosition,
+    ) -> Option<FetchPosition> {
         let active_for = self.now.since(self.controller_active_since);
         match self.broker_of(id) {
-            Some(broker) => self.metadata_position(broker).filter(|position| position.fetched_ago <= active_for),
+            Some(broker) => self
+                .metadata_position(broker)
+                .filter(|position| position.fetched_ago <= active_for),
             None => self.can_vote(id).then_some(caught_up),
         }
     }

@@ -1,7 +1,8 @@
 //! Consumers: what they can fetch from a leader.
 //!
-//! The model has no long polling and no fetching from followers (KIP-392). A fetch changes nothing in the cluster. It
-//! returns the records below the high watermark as of the last event that changed the partition.
+//! The model has no long polling and no fetching from followers (KIP-392). A fetch changes nothing
+//! in the cluster. It returns the records below the high watermark as of the last event that
+//! changed the partition.
 
 use kafka_protocol::ResponseError;
 
@@ -29,19 +30,26 @@ pub struct FetchedRecords {
 impl Kafka {
     /// Answers a fetch request, without side effects.
     ///
-    /// As in Kafka, the epoch is checked before the leadership (`Partition.getLocalLog`). An offset beyond the end of
-    /// the log is out of range. Between the high watermark and the end, there is nothing to read yet
-    /// (`UnifiedLog.read`).
+    /// As in Kafka, the epoch is checked before the leadership (`Partition.getLocalLog`). An offset
+    /// beyond the end of the log is out of range. Between the high watermark and the end, there is
+    /// nothing to read yet (`UnifiedLog.read`).
     pub(super) fn fetch(&self, id: BrokerId, request: FetchRequest) -> Answer {
-        let partition = self.index_at_broker(id, request.partition).and_then(|place| self.partition(place));
-        let Some((partition, replica)) = partition.and_then(|partition| Some((partition, partition.replica(id)?)))
+        let partition = self
+            .index_at_broker(id, request.partition)
+            .and_then(|place| self.partition(place));
+        let Some((partition, replica)) =
+            partition.and_then(|partition| Some((partition, partition.replica(id)?)))
         else {
             return Answer::Error(self.not_leader_error(id, request.partition));
         };
         let current_epoch = replica.applied_state.leader_epoch;
         match request.leader_epoch {
-            Some(expected) if expected < current_epoch => return Answer::Error(ResponseError::FencedLeaderEpoch),
-            Some(expected) if current_epoch < expected => return Answer::Error(ResponseError::UnknownLeaderEpoch),
+            Some(expected) if expected < current_epoch => {
+                return Answer::Error(ResponseError::FencedLeaderEpoch);
+            }
+            Some(expected) if current_epoch < expected => {
+                return Answer::Error(ResponseError::UnknownLeaderEpoch);
+            }
             Some(_) | None => {}
         }
         if replica.leader_state.is_none() {
@@ -51,27 +59,49 @@ impl Kafka {
         if replica.log.end() < first {
             return Answer::Error(ResponseError::OffsetOutOfRange);
         }
-        let in_range = partition.records.range((first, LeaderEpoch::default())..).take_while(|((at, _), _)| *at < end);
+        let in_range = partition
+            .records
+            .range((first, LeaderEpoch::default())..)
+            .take_while(|((at, _), _)| *at < end);
         let kept = in_range.filter(|((at, epoch), _)| replica.log.epoch_at(*at) == Some(*epoch));
         Answer::Fetched(FetchedRecords {
             high_watermark: Offset(end),
-            epochs: replica.log.epoch_starts(first, end).map(|(at, epoch)| (Offset(at), epoch)).collect(),
-            records: kept.take(Answer::FETCH_RECORDS_MAX).map(|((at, _), record)| (Offset(*at), *record)).collect(),
+            epochs: replica
+                .log
+                .epoch_starts(first, end)
+                .map(|(at, epoch)| (Offset(at), epoch))
+                .collect(),
+            records: kept
+                .take(Answer::FETCH_RECORDS_MAX)
+                .map(|((at, _), record)| (Offset(*at), *record))
+                .collect(),
         })
     }
 
     /// Returns the leader of a partition according to the broker's own metadata.
     pub(super) fn find_leader(&self, id: BrokerId, partition: PartitionId) -> Answer {
-        let known = match self.brokers.get(&id).and_then(|broker| broker.stale_view.as_ref()) {
-            Some(view) => view.partitions.get(&partition).map(|partition| (partition.leader, partition.leader_epoch)),
+        let known = match self
+            .brokers
+            .get(&id)
+            .and_then(|broker| broker.stale_view.as_ref())
+        {
+            Some(view) => view
+                .partitions
+                .get(&partition)
+                .map(|partition| (partition.leader, partition.leader_epoch)),
             None => {
                 let index = self.catalogue.partitions.get(&partition);
-                let state = index.and_then(|index| self.existing_partition(*index)).map(|partition| &partition.state);
+                let state = index
+                    .and_then(|index| self.existing_partition(*index))
+                    .map(|partition| &partition.state);
                 state.map(|state| (state.leader, state.leader_epoch))
             }
         };
         match known {
-            Some((leader, leader_epoch)) => Answer::PartitionLeader { leader, leader_epoch },
+            Some((leader, leader_epoch)) => Answer::PartitionLeader {
+                leader,
+                leader_epoch,
+            },
             None => Answer::Error(ResponseError::UnknownTopicOrPartition),
         }
     }

@@ -1,5 +1,5 @@
-//! The events of the simulated cluster. Each names the controller epoch or the broker process that it belongs to, so
-//! that it is dropped if that process ends first.
+//! The events of the simulated cluster. Each names the controller epoch or the broker process that
+//! it belongs to, so that it is dropped if that process ends first.
 
 use super::protocol::{Answer, CallId, ClusterRequest};
 use super::state::{IncarnationId, PartitionIndex, Socket};
@@ -40,8 +40,8 @@ pub(super) enum BrokerTask {
     /// The broker has read the metadata log up to its registration.
     FinishStartup,
     SendHeartbeat,
-    /// The broker has applied the oldest batch in `unapplied_metadata`. The number is its `metadata_read_session`: if
-    /// it has changed, the task is dropped.
+    /// The broker has applied the oldest batch in `unapplied_metadata`. The number is its
+    /// `metadata_read_session`: if it has changed, the task is dropped.
     ApplyMetadata(u64),
     /// Followers on this broker have fetched all missing records, or what their quotas allow.
     ContinueCatchUp,
@@ -58,8 +58,8 @@ pub(super) enum BrokerTask {
 }
 
 impl BrokerTask {
-    /// Returns whether this task can change which clients are served. Tasks that only send something to the controller
-    /// cannot: the resulting metadata change is an event of its own.
+    /// Returns whether this task can change which clients are served. Tasks that only send
+    /// something to the controller cannot: the resulting metadata change is an event of its own.
     pub(super) fn may_change_availability(&self) -> bool {
         match self {
             Self::FinishStartup

@@ -1,7 +1,7 @@
 //! Faults of simulated and real Kafka clusters.
 //!
-//! A fault is written as one line of text, such as `client-freeze b1,b2 from tanist2 inbound`. Scenarios, the command
-//! line of `tanist-lab` and messages use it.
+//! A fault is written as one line of text, such as `client-freeze b1,b2 from tanist2 inbound`.
+//! Scenarios, the command line of `tanist-lab` and messages use it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -63,7 +63,19 @@ pub enum Direction {
 }
 
 /// The name of a fault in its text is the name of the variant, such as `client-cut`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, EnumString, IntoStaticStr, VariantNames)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Display,
+    EnumString,
+    IntoStaticStr,
+    VariantNames,
+)]
 #[strum(serialize_all = "kebab-case")]
 pub enum FaultKind {
     /// SIGKILL. Healing starts the process again.
@@ -78,17 +90,20 @@ pub enum FaultKind {
     ClientFreeze(AffectedListeners, Direction),
     /// Client listeners delay all data by this time in each direction.
     ClientDelay(AffectedListeners, Duration),
-    /// Client listeners limit the bytes per second of each connection, in each direction. Only real clusters have this
-    /// fault.
+    /// Client listeners limit the bytes per second of each connection, in each direction. Only real
+    /// clusters have this fault.
     ClientLimit(AffectedListeners, u64),
-    /// Clients have no rights: every request except `ApiVersions` is refused. Only simulated clusters have this fault.
+    /// Clients have no rights: every request except `ApiVersions` is refused. Only simulated
+    /// clusters have this fault.
     ClientDeny(AffectedListeners),
-    /// Clients lack the right `ALTER`: they can read, but not change anything. Only simulated clusters have this fault.
+    /// Clients lack the right `ALTER`: they can read, but not change anything. Only simulated
+    /// clusters have this fault.
     AlterDeny(AffectedListeners),
-    /// Each answer reports an exceeded quota and this throttle time. Only simulated clusters have this fault.
+    /// Each answer reports an exceeded quota and this throttle time. Only simulated clusters have
+    /// this fault.
     ClientThrottle(AffectedListeners, Duration),
-    /// New connections are accepted and closed at once, as if there were too many. Only simulated clusters have this
-    /// fault.
+    /// New connections are accepted and closed at once, as if there were too many. Only simulated
+    /// clusters have this fault.
     ClientCap(AffectedListeners),
     /// Followers cannot fetch from the target, but it can fetch from other leaders.
     ReplicationFreeze(Direction),
@@ -98,21 +113,23 @@ pub enum FaultKind {
     ControllerFreeze(Direction),
     /// The path from the target to all controllers resets connections and refuses new ones.
     ControllerCut,
-    /// [`Self::Stop`], from the moment when a fast failover arrives at the target. Only simulated clusters have this fault.
+    /// [`Self::Stop`], from the moment when a fast failover arrives at the target. Only simulated
+    /// clusters have this fault.
     StopAtFailover,
     /// [`Self::ControllerCut`], from that moment. Only simulated clusters have this fault.
     CutAtFailover,
-    /// All log directories of the target are cordoned, from Kafka 4.3 on. Only simulated clusters have this fault.
+    /// All log directories of the target are cordoned, from Kafka 4.3 on. Only simulated clusters
+    /// have this fault.
     Cordon,
     /// The file system of the log directory is frozen (`fsfreeze`): writers block at once.
     DiskFreeze,
     /// The block device of the log directory stops answering: writers block at the next flush.
     DiskStall,
-    /// The broker works, but uses each change of the metadata only after this time, as on a machine without enough CPU time.
-    /// Only simulated clusters have this fault.
+    /// The broker works, but uses each change of the metadata only after this time, as on a machine
+    /// without enough CPU time. Only simulated clusters have this fault.
     MetadataDelay(Duration),
-    /// The log directory returns I/O errors. The broker halts, because it has no other directory. Only simulated
-    /// clusters have this fault.
+    /// The log directory returns I/O errors. The broker halts, because it has no other directory.
+    /// Only simulated clusters have this fault.
     DiskFail,
 }
 
@@ -133,7 +150,10 @@ pub struct FaultParseError {
 
 impl Fault {
     pub fn at(kind: FaultKind, target: impl Into<FaultTarget>) -> Self {
-        Self { kind, targets: BTreeSet::from([target.into()]) }
+        Self {
+            kind,
+            targets: BTreeSet::from([target.into()]),
+        }
     }
 
     pub fn kill(broker: BrokerId) -> Self {
@@ -163,7 +183,10 @@ impl From<ControllerId> for FaultTarget {
 
 impl Listener {
     pub fn all() -> impl Iterator<Item = Self> {
-        TANIST_NODES.into_iter().map(Self::Tanist).chain([Self::Clients])
+        TANIST_NODES
+            .into_iter()
+            .map(Self::Tanist)
+            .chain([Self::Clients])
     }
 
     pub fn from_client(client: Client) -> Self {
@@ -203,14 +226,18 @@ impl FaultKind {
 
     /// Returns whether only a live process can have this fault.
     pub(crate) fn needs_live_process(self) -> bool {
-        matches!(self, Self::Kill | Self::Terminate | Self::Stop | Self::DiskFail)
+        matches!(
+            self,
+            Self::Kill | Self::Terminate | Self::Stop | Self::DiskFail
+        )
     }
 
-    /// Returns whether two faults set the same property of a target, such as the state of a listener or of the disk.
-    /// Only one of them can then be active at a time.
+    /// Returns whether two faults set the same property of a target, such as the state of a
+    /// listener or of the disk. Only one of them can then be active at a time.
     pub(crate) fn overlaps(self, other: Self) -> bool {
         let (own, others) = (self.affected_listeners(), other.affected_listeners());
-        let same_listener = own == others || own == AffectedListeners::All || others == AffectedListeners::All;
+        let same_listener =
+            own == others || own == AffectedListeners::All || others == AffectedListeners::All;
         same_listener && self.affected_property() == other.affected_property()
     }
 
@@ -238,20 +265,35 @@ impl FaultKind {
             Self::ClientCut(listeners)
             | Self::ClientDeny(listeners)
             | Self::AlterDeny(listeners)
-            | Self::ClientCap(listeners) => Parameters { listeners: Some(listeners), ..none },
-            Self::ClientFreeze(listeners, direction) => {
-                Parameters { listeners: Some(listeners), direction: Some(direction), ..none }
-            }
-            Self::MetadataDelay(span) => Parameters { span: Some(span), ..none },
+            | Self::ClientCap(listeners) => Parameters {
+                listeners: Some(listeners),
+                ..none
+            },
+            Self::ClientFreeze(listeners, direction) => Parameters {
+                listeners: Some(listeners),
+                direction: Some(direction),
+                ..none
+            },
+            Self::MetadataDelay(span) => Parameters {
+                span: Some(span),
+                ..none
+            },
             Self::ClientDelay(listeners, span) | Self::ClientThrottle(listeners, span) => {
-                Parameters { listeners: Some(listeners), span: Some(span), ..none }
+                Parameters {
+                    listeners: Some(listeners),
+                    span: Some(span),
+                    ..none
+                }
             }
-            Self::ClientLimit(listeners, rate) => {
-                Parameters { listeners: Some(listeners), bytes_per_s: Some(rate), ..none }
-            }
-            Self::ReplicationFreeze(direction) | Self::ControllerFreeze(direction) => {
-                Parameters { direction: Some(direction), ..none }
-            }
+            Self::ClientLimit(listeners, rate) => Parameters {
+                listeners: Some(listeners),
+                bytes_per_s: Some(rate),
+                ..none
+            },
+            Self::ReplicationFreeze(direction) | Self::ControllerFreeze(direction) => Parameters {
+                direction: Some(direction),
+                ..none
+            },
             Self::Kill
             | Self::Terminate
             | Self::Stop
@@ -267,8 +309,8 @@ impl FaultKind {
     }
 }
 
-/// The parameters that a fault has. In its text they follow the targets, in any order. While the text is parsed, these are
-/// the parameters that it has not set yet.
+/// The parameters that a fault has. In its text they follow the targets, in any order. While the
+/// text is parsed, these are the parameters that it has not set yet.
 #[derive(Debug, Default)]
 struct Parameters<'a> {
     listeners: Option<&'a mut AffectedListeners>,
@@ -278,15 +320,21 @@ struct Parameters<'a> {
 }
 
 impl Parameters<'_> {
-    /// Sets parameters from text. Rejects those that the fault does not have. Otherwise the user would get another
-    /// fault than the text says.
-    fn parse<'a>(mut self, mut words: impl Iterator<Item = &'a str>) -> Result<(), FaultParseError> {
+    /// Sets parameters from text. Rejects those that the fault does not have. Otherwise the user
+    /// would get another fault than the text says.
+    fn parse<'a>(
+        mut self,
+        mut words: impl Iterator<Item = &'a str>,
+    ) -> Result<(), FaultParseError> {
         while let Some(word) = words.next() {
-            let rate = word.strip_suffix("B/s").and_then(|digits| digits.parse::<NonZeroU64>().ok());
+            let rate = word
+                .strip_suffix("B/s")
+                .and_then(|digits| digits.parse::<NonZeroU64>().ok());
             if word == "from"
                 && let Some(listeners) = self.listeners.take()
             {
-                *listeners = AffectedListeners::Only(parse_listener(words.next().unwrap_or_default())?);
+                *listeners =
+                    AffectedListeners::Only(parse_listener(words.next().unwrap_or_default())?);
             } else if let Ok(value) = word.parse::<Direction>()
                 && let Some(direction) = self.direction.take()
             {
@@ -304,7 +352,11 @@ impl Parameters<'_> {
             }
         }
         // Only these two have no default.
-        if self.span.is_some() || self.bytes_per_s.is_some() { Err(self.unexpected("")) } else { Ok(()) }
+        if self.span.is_some() || self.bytes_per_s.is_some() {
+            Err(self.unexpected(""))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns an error that lists the parameters that could follow.
@@ -316,7 +368,14 @@ impl Parameters<'_> {
             self.bytes_per_s.as_ref().map(|_| "a rate such as 4096B/s"),
         ];
         let missing: Vec<&str> = missing.into_iter().flatten().collect();
-        parse_error(word, if missing.is_empty() { "nothing more".to_owned() } else { missing.join(" or ") })
+        parse_error(
+            word,
+            if missing.is_empty() {
+                "nothing more".to_owned()
+            } else {
+                missing.join(" or ")
+            },
+        )
     }
 }
 
@@ -339,7 +398,9 @@ fn parse_targets(kind: FaultKind, text: &str) -> Result<BTreeSet<FaultTarget>, F
     let mut targets = BTreeSet::new();
     for word in text.split(',') {
         let impossible = || {
-            let examples = ["b1", "k101"].into_iter().filter(|example| parse(example).is_some());
+            let examples = ["b1", "k101"]
+                .into_iter()
+                .filter(|example| parse(example).is_some());
             let examples = examples.collect::<Vec<_>>().join(" or ");
             parse_error(word, format!("a target of {kind}, such as {examples}"))
         };
@@ -353,18 +414,26 @@ fn parse_targets(kind: FaultKind, text: &str) -> Result<BTreeSet<FaultTarget>, F
 fn parse_target(word: &str) -> Option<FaultTarget> {
     match word.split_at_checked(1)? {
         ("b", id) => id.parse().ok().map(|id| FaultTarget::Broker(BrokerId(id))),
-        ("k", id) => id.parse().ok().map(|id| FaultTarget::Controller(ControllerId(id))),
+        ("k", id) => id
+            .parse()
+            .ok()
+            .map(|id| FaultTarget::Controller(ControllerId(id))),
         _ => None,
     }
 }
 
 fn parse_listener(word: &str) -> Result<Listener, FaultParseError> {
     let expected = || parse_error(word, "a listener: tanist1, tanist2, tanist3 or clients");
-    Listener::all().find(|listener| listener.to_string() == word).ok_or_else(expected)
+    Listener::all()
+        .find(|listener| listener.to_string() == word)
+        .ok_or_else(expected)
 }
 
 fn parse_error(word: &str, expected: impl Into<String>) -> FaultParseError {
-    FaultParseError { word: word.to_owned(), expected: expected.into() }
+    FaultParseError {
+        word: word.to_owned(),
+        expected: expected.into(),
+    }
 }
 
 impl TryFrom<String> for Fault {
@@ -390,13 +459,18 @@ impl fmt::Display for Fault {
         if let Some(AffectedListeners::Only(listener)) = parameters.listeners {
             write!(f, " from {listener}")?;
         }
-        if let Some(direction) = parameters.direction.filter(|direction| **direction != Direction::Both) {
+        if let Some(direction) = parameters
+            .direction
+            .filter(|direction| **direction != Direction::Both)
+        {
             write!(f, " {direction}")?;
         }
         if let Some(span) = parameters.span {
             write!(f, " {}ms", span.as_millis())?;
         }
-        parameters.bytes_per_s.map_or(Ok(()), |rate| write!(f, " {rate}B/s"))
+        parameters
+            .bytes_per_s
+            .map_or(Ok(()), |rate| write!(f, " {rate}B/s"))
     }
 }
 
@@ -454,16 +528,40 @@ mod tests {
     #[test]
     fn invalid_fault_text_is_explained() {
         for (text, expected) in [
-            ("maim b1", "\"maim\": expected a fault: kill, terminate, stop, client-cut, "),
-            ("kill", "\"\": expected a target of kill, such as b1 or k101"),
-            ("kill x1", "\"x1\": expected a target of kill, such as b1 or k101"),
+            (
+                "maim b1",
+                "\"maim\": expected a fault: kill, terminate, stop, client-cut, ",
+            ),
+            (
+                "kill",
+                "\"\": expected a target of kill, such as b1 or k101",
+            ),
+            (
+                "kill x1",
+                "\"x1\": expected a target of kill, such as b1 or k101",
+            ),
             ("kill b1,b1", "\"b1\": expected each target once"),
             ("kill b1 from tanist1", "\"from\": expected nothing more"),
-            ("client-cut b1 inbound", "\"inbound\": expected from LISTENER"),
-            ("client-freeze b1 from tanist9", "\"tanist9\": expected a listener: tanist1, "),
-            ("client-freeze b1 inbound outbound", "\"outbound\": expected from LISTENER"),
-            ("client-delay b1", "\"\": expected from LISTENER or a span such as 200ms"),
-            ("client-limit b1 0B/s", "\"0B/s\": expected from LISTENER or a rate such as 4096B/s"),
+            (
+                "client-cut b1 inbound",
+                "\"inbound\": expected from LISTENER",
+            ),
+            (
+                "client-freeze b1 from tanist9",
+                "\"tanist9\": expected a listener: tanist1, ",
+            ),
+            (
+                "client-freeze b1 inbound outbound",
+                "\"outbound\": expected from LISTENER",
+            ),
+            (
+                "client-delay b1",
+                "\"\": expected from LISTENER or a span such as 200ms",
+            ),
+            (
+                "client-limit b1 0B/s",
+                "\"0B/s\": expected from LISTENER or a rate such as 4096B/s",
+            ),
         ] {
             let error = text.parse::<Fault>().unwrap_err().to_string();
             assert!(error.starts_with(expected), "{text}: {error}");

@@ -6,8 +6,8 @@ use super::events::{BrokerTask, ModelEvent};
 use super::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault, Listener};
 use super::protocol::Endpoint;
 use super::state::{
-    BrokerPhase, Connectivity, Controller, DeniedRequests, DiskState, FetchState, IncarnationId, NetworkPath,
-    PathState, ProcessState, Shutdown,
+    BrokerPhase, Connectivity, Controller, DeniedRequests, DiskState, FetchState, IncarnationId,
+    NetworkPath, PathState, ProcessState, Shutdown,
 };
 use super::{Kafka, scale, timing};
 use tanist_model::ids::{BrokerId, ControllerId};
@@ -20,19 +20,32 @@ impl Kafka {
             FaultTarget::Controller(id) => !self.controllers.contains_key(id),
         };
         let missing = fault.targets.iter().find(is_missing);
-        missing.map_or(Ok(()), |target| Err(ImpossibleFault { fault: fault.to_string(), target: *target }))
+        missing.map_or(Ok(()), |target| {
+            Err(ImpossibleFault {
+                fault: fault.to_string(),
+                target: *target,
+            })
+        })
     }
 
     pub(super) fn apply_fault(&mut self, kind: FaultKind, target: FaultTarget) {
         let target = self.resolve_process(target);
         match (target, kind) {
-            (FaultTarget::Broker(id), FaultKind::Kill | FaultKind::DiskFail) => self.kill_broker(id),
+            (FaultTarget::Broker(id), FaultKind::Kill | FaultKind::DiskFail) => {
+                self.kill_broker(id)
+            }
             (FaultTarget::Broker(id), FaultKind::Terminate) => self.terminate_broker(id),
             (FaultTarget::Broker(id), FaultKind::Stop) => self.stop_broker(id),
-            (FaultTarget::Broker(id), FaultKind::DiskFreeze) => self.set_disk(id, DiskState::Blocked),
+            (FaultTarget::Broker(id), FaultKind::DiskFreeze) => {
+                self.set_disk(id, DiskState::Blocked)
+            }
             (FaultTarget::Broker(id), FaultKind::DiskStall) => {
                 let shows = self.random_time(timing::STALL_BLOCKS_WRITES);
-                if let Some(broker) = self.brokers.get_mut(&id).filter(|broker| broker.disk == DiskState::Healthy) {
+                if let Some(broker) = self
+                    .brokers
+                    .get_mut(&id)
+                    .filter(|broker| broker.disk == DiskState::Healthy)
+                {
                     broker.disk = DiskState::Stalling;
                     self.schedule_broker_task(shows, id, BrokerTask::BlockWrites);
                 }
@@ -49,11 +62,15 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::ControllerFreeze(direction)) => {
                 self.set_controller_link(id, Connectivity::Frozen(direction))
             }
-            (FaultTarget::Broker(id), FaultKind::ControllerCut) => self.set_controller_link(id, Connectivity::Cut),
+            (FaultTarget::Broker(id), FaultKind::ControllerCut) => {
+                self.set_controller_link(id, Connectivity::Cut)
+            }
             (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
                 self.set_fault_at_failover(id, kind.at_failover());
             }
-            (FaultTarget::Broker(id), FaultKind::Cordon) => self.change_broker(id, |broker| broker.is_cordoned = true),
+            (FaultTarget::Broker(id), FaultKind::Cordon) => {
+                self.change_broker(id, |broker| broker.is_cordoned = true)
+            }
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::start_fault),
             (FaultTarget::Controller(id), FaultKind::Kill) => {
                 self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
@@ -71,9 +88,10 @@ impl Kafka {
     pub(super) fn heal_fault(&mut self, kind: FaultKind, target: FaultTarget) {
         let target = self.resolve_process(target);
         match (target, kind) {
-            (FaultTarget::Broker(id), FaultKind::Kill | FaultKind::Terminate | FaultKind::DiskFail) => {
-                self.start_broker(id)
-            }
+            (
+                FaultTarget::Broker(id),
+                FaultKind::Kill | FaultKind::Terminate | FaultKind::DiskFail,
+            ) => self.start_broker(id),
             (FaultTarget::Broker(id), FaultKind::Stop) => self.continue_broker(id),
             (FaultTarget::Broker(id), FaultKind::DiskFreeze | FaultKind::DiskStall) => {
                 self.set_disk(id, DiskState::Healthy)
@@ -87,16 +105,25 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::MetadataDelay(_)) => {
                 self.change_broker(id, |broker| broker.metadata_delay = Duration::ZERO);
             }
-            (FaultTarget::Broker(id), FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut) => {
+            (
+                FaultTarget::Broker(id),
+                FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut,
+            ) => {
                 self.set_controller_link(id, Connectivity::Open);
             }
             (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
                 self.set_fault_at_failover(id, None);
-                kind.at_failover().into_iter().for_each(|begun| self.heal_fault(begun, target));
+                kind.at_failover()
+                    .into_iter()
+                    .for_each(|begun| self.heal_fault(begun, target));
             }
-            (FaultTarget::Broker(id), FaultKind::Cordon) => self.change_broker(id, |broker| broker.is_cordoned = false),
+            (FaultTarget::Broker(id), FaultKind::Cordon) => {
+                self.change_broker(id, |broker| broker.is_cordoned = false)
+            }
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::end_fault),
-            (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => self.start_controller(id),
+            (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => {
+                self.start_controller(id)
+            }
             (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),
             (FaultTarget::Controller(_), _) => {}
         }
@@ -147,7 +174,11 @@ impl Kafka {
     fn start_broker(&mut self, id: BrokerId) {
         self.last_incarnation = self.last_incarnation.saturating_add(1);
         let incarnation = IncarnationId(self.last_incarnation);
-        let Some(broker) = self.brokers.get_mut(&id).filter(|broker| broker.process == ProcessState::Dead) else {
+        let Some(broker) = self
+            .brokers
+            .get_mut(&id)
+            .filter(|broker| broker.process == ProcessState::Dead)
+        else {
             return;
         };
         broker.process = ProcessState::Running;
@@ -162,10 +193,12 @@ impl Kafka {
         self.schedule_broker_task(registers, id, BrokerTask::Register(0));
     }
 
-    /// Starts a controlled shutdown. A process that is still starting ends at once, and a stopped process reacts when
-    /// it continues.
+    /// Starts a controlled shutdown. A process that is still starting ends at once, and a stopped
+    /// process reacts when it continues.
     fn terminate_broker(&mut self, id: BrokerId) {
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         match (broker.process, broker.phase) {
             (ProcessState::Dead, _) | (_, BrokerPhase::ShuttingDown) => {}
             (_, BrokerPhase::Starting | BrokerPhase::CatchingUp) => self.finish_shutdown(id),
@@ -177,8 +210,8 @@ impl Kafka {
         }
     }
 
-    /// Ends a broker's process after a controlled shutdown. On a combined node, the controller ends last, because the
-    /// broker may need it to shut down.
+    /// Ends a broker's process after a controlled shutdown. On a combined node, the controller ends
+    /// last, because the broker may need it to shut down.
     pub(super) fn finish_shutdown(&mut self, id: BrokerId) {
         self.end_process(id, Shutdown::Clean);
         if let Some(controller) = self.controller_of(id) {
@@ -205,7 +238,9 @@ impl Kafka {
     fn resume_postponed(&mut self, endpoint: Endpoint) {
         for event in self.postponed.remove(&endpoint).unwrap_or_default() {
             let at = match &event {
-                ModelEvent::AnswerReady(socket, _) => self.random_time_for(*socket, timing::RESUME_DELAY),
+                ModelEvent::AnswerReady(socket, _) => {
+                    self.random_time_for(*socket, timing::RESUME_DELAY)
+                }
                 _ => self.random_time(timing::RESUME_DELAY),
             };
             self.schedule_at(at, event);
@@ -218,9 +253,15 @@ impl Kafka {
     fn set_disk(&mut self, id: BrokerId, disk: DiskState) {
         self.change_broker(id, |broker| broker.disk = disk);
         if disk == DiskState::Healthy {
-            let blocked = self.brokers.get_mut(&id).map(|broker| std::mem::take(&mut broker.waiting_for_disk));
+            let blocked = self
+                .brokers
+                .get_mut(&id)
+                .map(|broker| std::mem::take(&mut broker.waiting_for_disk));
             for socket in blocked.unwrap_or_default() {
-                let served = self.connections.get(&socket).and_then(|connection| connection.serving.clone());
+                let served = self
+                    .connections
+                    .get(&socket)
+                    .and_then(|connection| connection.serving.clone());
                 if let Some((_, request)) = served {
                     self.begin_request(socket, request);
                 }
@@ -230,7 +271,11 @@ impl Kafka {
     }
 
     pub(super) fn block_writes(&mut self, id: BrokerId) {
-        if self.brokers.get(&id).is_some_and(|broker| broker.disk == DiskState::Stalling) {
+        if self
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.disk == DiskState::Stalling)
+        {
             self.set_disk(id, DiskState::Blocked);
         }
     }
@@ -243,26 +288,49 @@ impl Kafka {
             let request_timeout = self.settings.session_timeout / timing::SESSION_DIVISOR_AFTER_CUT;
             self.send_overdue_requests(
                 id,
-                (least, if before == Some(Connectivity::Cut) { request_timeout } else { most }),
+                (
+                    least,
+                    if before == Some(Connectivity::Cut) {
+                        request_timeout
+                    } else {
+                        most
+                    },
+                ),
             );
         }
     }
 
-    fn change_listeners(&mut self, id: BrokerId, kind: FaultKind, change: fn(&mut PathState, FaultKind)) {
+    fn change_listeners(
+        &mut self,
+        id: BrokerId,
+        kind: FaultKind,
+        change: fn(&mut PathState, FaultKind),
+    ) {
         if let FaultKind::ClientLimit(..) = kind {
             // The model has no limit of the bandwidth.
             return;
         }
         let indexes = self.hosted(id);
         self.append_all_writes_until_now(&indexes);
-        for listener in Listener::all().filter(|listener| kind.affected_listeners().includes(*listener)) {
-            self.change_path(NetworkPath::Broker(id, listener), |path_state| change(path_state, kind));
+        for listener in
+            Listener::all().filter(|listener| kind.affected_listeners().includes(*listener))
+        {
+            self.change_path(NetworkPath::Broker(id, listener), |path_state| {
+                change(path_state, kind)
+            });
         }
     }
 
-    pub(super) fn end_controller(&mut self, id: ControllerId, delay: Duration, election: timing::Range) {
-        let Some(controller) =
-            self.controllers.get_mut(&id).filter(|controller| controller.process != ProcessState::Dead)
+    pub(super) fn end_controller(
+        &mut self,
+        id: ControllerId,
+        delay: Duration,
+        election: timing::Range,
+    ) {
+        let Some(controller) = self
+            .controllers
+            .get_mut(&id)
+            .filter(|controller| controller.process != ProcessState::Dead)
         else {
             return;
         };
@@ -274,19 +342,30 @@ impl Kafka {
     }
 
     pub(super) fn start_controller(&mut self, id: ControllerId) {
-        let Some(controller) =
-            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Dead)
+        let Some(controller) = self
+            .controllers
+            .get_mut(&id)
+            .filter(|controller| controller.process == ProcessState::Dead)
         else {
             return;
         };
         let incarnation = controller.incarnation.saturating_add(1);
-        *controller = Controller { process: ProcessState::Running, incarnation, following_since: None };
-        self.schedule_after(timing::CONTROLLER_START, ModelEvent::ControllerStarted(id, incarnation));
+        *controller = Controller {
+            process: ProcessState::Running,
+            incarnation,
+            following_since: None,
+        };
+        self.schedule_after(
+            timing::CONTROLLER_START,
+            ModelEvent::ControllerStarted(id, incarnation),
+        );
     }
 
     pub(super) fn stop_controller(&mut self, id: ControllerId) {
-        if let Some(controller) =
-            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Running)
+        if let Some(controller) = self
+            .controllers
+            .get_mut(&id)
+            .filter(|controller| controller.process == ProcessState::Running)
         {
             controller.process = ProcessState::Stopped;
             self.update_quorum(timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
@@ -294,8 +373,10 @@ impl Kafka {
     }
 
     pub(super) fn continue_controller(&mut self, id: ControllerId) {
-        if let Some(controller) =
-            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Stopped)
+        if let Some(controller) = self
+            .controllers
+            .get_mut(&id)
+            .filter(|controller| controller.process == ProcessState::Stopped)
         {
             controller.process = ProcessState::Running;
             self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION);
@@ -308,7 +389,9 @@ impl PathState {
     fn start_fault(&mut self, kind: FaultKind) {
         match kind {
             FaultKind::ClientCut(_) => self.connectivity = Connectivity::Cut,
-            FaultKind::ClientFreeze(_, direction) => self.connectivity = Connectivity::Frozen(direction),
+            FaultKind::ClientFreeze(_, direction) => {
+                self.connectivity = Connectivity::Frozen(direction)
+            }
             FaultKind::ClientDelay(_, delay) => self.delay = delay,
             FaultKind::ClientThrottle(_, span) => self.throttle = Some(span),
             FaultKind::ClientDeny(_) => self.denied = Some(DeniedRequests::All),
@@ -320,7 +403,9 @@ impl PathState {
 
     fn end_fault(&mut self, kind: FaultKind) {
         match kind {
-            FaultKind::ClientCut(_) | FaultKind::ClientFreeze(..) => self.connectivity = Connectivity::Open,
+            FaultKind::ClientCut(_) | FaultKind::ClientFreeze(..) => {
+                self.connectivity = Connectivity::Open
+            }
             FaultKind::ClientDelay(..) => self.delay = Duration::ZERO,
             FaultKind::ClientThrottle(..) => self.throttle = None,
             FaultKind::ClientDeny(_) | FaultKind::AlterDeny(_) => self.denied = None,

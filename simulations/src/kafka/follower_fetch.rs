@@ -13,45 +13,67 @@ impl Kafka {
     fn can_fetch(&self, partition: &Partition, follower: &Replica) -> bool {
         // A leader does not serve a new replica until it has the metadata change that added it.
         let knows = |source: &&Replica| source.applied_state.replicas.contains(&follower.broker);
-        let Some(source) = partition.fetch_source(follower).filter(knows) else { return false };
-        let pulls =
-            |broker: &Broker| broker.is_serving() && broker.disk != DiskState::Blocked && !broker.is_fetching_frozen;
+        let Some(source) = partition.fetch_source(follower).filter(knows) else {
+            return false;
+        };
+        let pulls = |broker: &Broker| {
+            broker.is_serving() && broker.disk != DiskState::Blocked && !broker.is_fetching_frozen
+        };
         let gives = |broker: &Broker| broker.is_serving() && broker.replication_frozen.is_none();
-        self.brokers.get(&follower.broker).is_some_and(pulls) && self.brokers.get(&source.broker).is_some_and(gives)
+        self.brokers.get(&follower.broker).is_some_and(pulls)
+            && self.brokers.get(&source.broker).is_some_and(gives)
     }
 
-    /// Updates which followers can fetch. Those that can fetch again have caught up after a delay from `range` and the
-    /// time to copy the missing records.
+    /// Updates which followers can fetch. Those that can fetch again have caught up after a delay
+    /// from `range` and the time to copy the missing records.
     pub(super) fn update_fetching(&mut self, indexes: &[PartitionIndex], range: timing::Range) {
         let mut beginning: BTreeMap<BrokerId, (Vec<PartitionIndex>, u64)> = BTreeMap::new();
         for index in indexes {
-            let Some(partition) = self.partition(*index) else { continue };
+            let Some(partition) = self.partition(*index) else {
+                continue;
+            };
             let mut disconnected = Vec::new();
-            for follower in partition.replicas.iter().filter(|replica| replica.leader_state.is_none()) {
+            for follower in partition
+                .replicas
+                .iter()
+                .filter(|replica| replica.leader_state.is_none())
+            {
                 match (follower.fetch_state, self.can_fetch(partition, follower)) {
                     (FetchState::Idle, true) => {
                         // Records that a quota holds back are counted when they are fetched.
-                        let free = |source: &&Replica| !self.is_throttled(partition, follower.broker, source);
+                        let free = |source: &&Replica| {
+                            !self.is_throttled(partition, follower.broker, source)
+                        };
                         let source = partition.fetch_source(follower).filter(free);
-                        let missing = source.map_or(0, |source| source.log.end().saturating_sub(follower.log.end()));
+                        let missing = source.map_or(0, |source| {
+                            source.log.end().saturating_sub(follower.log.end())
+                        });
                         let (list, all) = beginning.entry(follower.broker).or_default();
                         list.push(*index);
                         *all = all.saturating_add(missing);
                     }
-                    (FetchState::CatchingUp(_) | FetchState::Throttled(_) | FetchState::CaughtUp, false) => {
-                        disconnected.push(follower.broker)
-                    }
+                    (
+                        FetchState::CatchingUp(_) | FetchState::Throttled(_) | FetchState::CaughtUp,
+                        false,
+                    ) => disconnected.push(follower.broker),
                     (FetchState::Idle, false) | (_, true) => {}
                 }
             }
             let now = self.now;
-            let Some(partition) = self.partition_mut(*index) else { continue };
-            for replica in partition.replicas.iter_mut().filter(|replica| disconnected.contains(&replica.broker)) {
+            let Some(partition) = self.partition_mut(*index) else {
+                continue;
+            };
+            for replica in partition
+                .replicas
+                .iter_mut()
+                .filter(|replica| disconnected.contains(&replica.broker))
+            {
                 replica.stop_fetching(now);
             }
         }
         for (id, (indexes, missing)) in beginning {
-            let micros = missing.saturating_mul(timing::MICROS_PER_S) / timing::CATCH_UP_RECORDS_PER_S;
+            let micros =
+                missing.saturating_mul(timing::MICROS_PER_S) / timing::CATCH_UP_RECORDS_PER_S;
             let done = self.random_time(range).plus(Duration::from_micros(micros));
             for index in indexes {
                 if let Some(replica) = self.replica_mut(index, id) {
@@ -62,7 +84,8 @@ impl Kafka {
         }
     }
 
-    /// Ends the catch-up of followers on this broker whose time has come, or copies what their quotas allow.
+    /// Ends the catch-up of followers on this broker whose time has come, or copies what their
+    /// quotas allow.
     pub(super) fn continue_catch_up(&mut self, id: BrokerId) {
         let now = self.now;
         self.update_steady_traffic();
@@ -70,9 +93,15 @@ impl Kafka {
         let (mut partly_copied, mut throttled) = (Vec::new(), BTreeMap::new());
         for index in self.hosted(id) {
             let due = |replica: &&Replica| matches!(replica.fetch_state, FetchState::CatchingUp(at) | FetchState::Throttled(at) if at <= now);
-            let Some(partition) = self.partition(index) else { continue };
-            let Some(follower) = partition.replica(id).filter(due) else { continue };
-            let source = partition.fetch_source(follower).filter(|_| self.can_fetch(partition, follower));
+            let Some(partition) = self.partition(index) else {
+                continue;
+            };
+            let Some(follower) = partition.replica(id).filter(due) else {
+                continue;
+            };
+            let source = partition
+                .fetch_source(follower)
+                .filter(|_| self.can_fetch(partition, follower));
             let source = source.map(|source| source.broker);
             let Some(leader) = source else {
                 if let Some(replica) = self.replica_mut(index, id) {
@@ -93,17 +122,26 @@ impl Kafka {
             }
         }
         self.charge_quotas(id, &copied);
-        throttled
-            .extend(partly_copied.into_iter().map(|(index, leader)| (index, self.next_copy_at(index, id, leader))));
+        throttled.extend(
+            partly_copied
+                .into_iter()
+                .map(|(index, leader)| (index, self.next_copy_at(index, id, leader))),
+        );
         self.throttle_until(id, &throttled);
     }
 
     fn finish_catch_up(&mut self, index: PartitionIndex, id: BrokerId, leader: BrokerId) {
         let now = self.now;
-        let Some(partition) = self.partition_mut(index) else { return };
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
         let in_isr = partition.has_in_isr(leader, id);
-        let source = partition.replica(leader).map(|replica| (replica.log.clone(), replica.high_watermark));
-        let Some((log, high_watermark)) = source else { return };
+        let source = partition
+            .replica(leader)
+            .map(|replica| (replica.log.clone(), replica.high_watermark));
+        let Some((log, high_watermark)) = source else {
+            return;
+        };
         if let Some(replica) = partition.replica_mut(id) {
             replica.log.copy_from(&log);
             replica.high_watermark = high_watermark;
@@ -118,11 +156,19 @@ impl Kafka {
 
     /// Truncates the follower's log to what the leader has too, then copies the next records.
     fn copy_part(&mut self, index: PartitionIndex, id: BrokerId, leader: BrokerId, records: u64) {
-        let Some(partition) = self.partition_mut(index) else { return };
-        let source = partition.replica(leader).map(|replica| (replica.log.clone(), replica.high_watermark));
-        let Some(((log, high_watermark), replica)) = source.zip(partition.replica_mut(id)) else { return };
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
+        let source = partition
+            .replica(leader)
+            .map(|replica| (replica.log.clone(), replica.high_watermark));
+        let Some(((log, high_watermark), replica)) = source.zip(partition.replica_mut(id)) else {
+            return;
+        };
         let common = replica.log.common_records(&log);
-        replica.log.copy_prefix(&log, common.saturating_add(records));
+        replica
+            .log
+            .copy_prefix(&log, common.saturating_add(records));
         replica.high_watermark = high_watermark.min(replica.log.end());
     }
 }

@@ -1,7 +1,7 @@
 //! A replica's log without its records: only the offsets at which each leader epoch starts.
 //!
-//! Only one leader writes in an epoch, so epoch and offset identify a record. Two logs are equal up to the point where
-//! their epochs differ.
+//! Only one leader writes in an epoch, so epoch and offset identify a record. Two logs are equal up
+//! to the point where their epochs differ.
 
 use tanist_model::ids::LeaderEpoch;
 
@@ -35,27 +35,59 @@ impl Log {
         if self.end <= offset {
             return None;
         }
-        self.epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+        self.epochs
+            .iter()
+            .rev()
+            .find(|(_, start)| *start <= offset)
+            .map(|(epoch, _)| *epoch)
     }
 
-    /// Returns the first offset after an epoch's records, or `None` if the log has no records of that epoch.
+    /// Returns the first offset after an epoch's records, or `None` if the log has no records of
+    /// that epoch.
     pub(super) fn epoch_end(&self, epoch: LeaderEpoch) -> Option<u64> {
-        let at = self.epochs.iter().position(|(candidate, _)| *candidate == epoch)?;
-        Some(self.epochs.get(at.saturating_add(1)).map_or(self.end, |(_, start)| *start))
+        let at = self
+            .epochs
+            .iter()
+            .position(|(candidate, _)| *candidate == epoch)?;
+        Some(
+            self.epochs
+                .get(at.saturating_add(1))
+                .map_or(self.end, |(_, start)| *start),
+        )
     }
 
-    /// Returns where each epoch's records start between `from` and `to`. The first start is never before `from`.
-    pub(super) fn epoch_starts(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, LeaderEpoch)> {
+    /// Returns where each epoch's records start between `from` and `to`. The first start is never
+    /// before `from`.
+    pub(super) fn epoch_starts(
+        &self,
+        from: u64,
+        to: u64,
+    ) -> impl Iterator<Item = (u64, LeaderEpoch)> {
         let to = to.min(self.end);
-        let ends = self.epochs.iter().skip(1).map(|(_, start)| *start).chain(std::iter::once(self.end));
-        let within = self.epochs.iter().zip(ends).filter(move |((_, start), end)| *start < to && from < *end);
-        within.filter(move |_| from < to).map(move |((epoch, start), _)| ((*start).max(from), *epoch))
+        let ends = self
+            .epochs
+            .iter()
+            .skip(1)
+            .map(|(_, start)| *start)
+            .chain(std::iter::once(self.end));
+        let within = self
+            .epochs
+            .iter()
+            .zip(ends)
+            .filter(move |((_, start), end)| *start < to && from < *end);
+        within
+            .filter(move |_| from < to)
+            .map(move |((epoch, start), _)| ((*start).max(from), *epoch))
     }
 
     /// Returns the number of records that both logs have in common from their start.
     pub(super) fn common_records(&self, other: &Self) -> u64 {
         let shorter = self.end.min(other.end);
-        let differing = self.epochs.iter().zip(&other.epochs).find(|(own, others)| own != others);
+        let differing = self
+            .epochs
+            .iter()
+            .zip(&other.epochs)
+            .find(|(own, others)| own != others);
         let fork = match differing {
             Some(((_, own), (_, others))) => Some((*own).min(*others)),
             // One log has more epochs. They differ where its next epoch starts.
@@ -69,7 +101,15 @@ impl Log {
 
     pub(super) fn truncated(&self, end: u64) -> Self {
         let end = self.end.min(end);
-        Self { epochs: self.epochs.iter().filter(|(_, start)| *start < end).copied().collect(), end }
+        Self {
+            epochs: self
+                .epochs
+                .iter()
+                .filter(|(_, start)| *start < end)
+                .copied()
+                .collect(),
+            end,
+        }
     }
 
     /// Copies the leader's log. Allocates memory only if the epochs differ.
@@ -113,25 +153,42 @@ mod tests {
             ("0x5", "0x5 1x0 2x3", 5),
             ("", "0x5", 0),
         ] {
-            assert_eq!(log(one).common_records(&log(other)), common, "{one} and {other}");
-            assert_eq!(log(other).common_records(&log(one)), common, "{other} and {one}");
+            assert_eq!(
+                log(one).common_records(&log(other)),
+                common,
+                "{one} and {other}"
+            );
+            assert_eq!(
+                log(other).common_records(&log(one)),
+                common,
+                "{other} and {one}"
+            );
         }
     }
 
     #[test]
     fn record_belongs_to_the_epoch_that_wrote_it() {
         let log = log("0x3 2x4");
-        assert_eq!((log.epoch_at(2), log.epoch_at(3)), (Some(LeaderEpoch(0)), Some(LeaderEpoch(2))));
+        assert_eq!(
+            (log.epoch_at(2), log.epoch_at(3)),
+            (Some(LeaderEpoch(0)), Some(LeaderEpoch(2)))
+        );
         assert_eq!(log.epoch_at(7), None);
         assert_eq!(log.truncated(2).epoch_at(2), None);
-        assert_eq!([0, 1, 2].map(|epoch| log.epoch_end(LeaderEpoch(epoch))), [Some(3), None, Some(7)]);
+        assert_eq!(
+            [0, 1, 2].map(|epoch| log.epoch_end(LeaderEpoch(epoch))),
+            [Some(3), None, Some(7)]
+        );
     }
 
     #[test]
     fn epoch_starts_are_limited_to_the_range() {
         let log = log("0x3 2x4");
-        let runs =
-            |from, to| log.epoch_starts(from, to).map(|(at, LeaderEpoch(epoch))| (at, epoch)).collect::<Vec<_>>();
+        let runs = |from, to| {
+            log.epoch_starts(from, to)
+                .map(|(at, LeaderEpoch(epoch))| (at, epoch))
+                .collect::<Vec<_>>()
+        };
         assert_eq!(runs(0, 7), [(0, 0), (3, 2)]);
         assert_eq!(runs(1, 3), [(1, 0)]);
         assert_eq!(runs(2, 4), [(2, 0), (3, 2)]);

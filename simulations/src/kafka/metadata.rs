@@ -1,4 +1,5 @@
-//! The metadata log: its records, how far each broker has read it, and which metadata each broker uses.
+//! The metadata log: its records, how far each broker has read it, and which metadata each broker
+//! uses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use super::fast_failover::LateFailover;
 use super::partition_change::PartitionState;
 use super::protocol::FetchPosition;
 use super::spec::Version;
-use super::state::{Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState, RemovedReplica};
+use super::state::{
+    Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState, RemovedReplica,
+};
 use super::{Kafka, scale, timing};
 use crate::sim_rng::SimRng;
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
@@ -20,7 +23,11 @@ const UNAPPLIED_BATCHES_MAX: usize = 64;
 
 impl Kafka {
     /// Appends partition changes and `others` further records to the metadata log.
-    pub(super) fn append_changes(&mut self, changes: Vec<(PartitionIndex, PartitionState)>, others: u64) {
+    pub(super) fn append_changes(
+        &mut self,
+        changes: Vec<(PartitionIndex, PartitionState)>,
+        others: u64,
+    ) {
         self.append_with_deletions(changes, Vec::new(), others);
     }
 
@@ -34,20 +41,33 @@ impl Kafka {
         self.save_stale_views();
         let records = u64::try_from(changes.len().saturating_add(gone.len())).unwrap_or(u64::MAX);
         self.grow_metadata_log(records.saturating_add(others).max(1));
-        let changes: Vec<(PartitionIndex, Arc<PartitionState>)> =
-            changes.into_iter().map(|(index, state)| (index, Arc::new(state))).collect();
+        let changes: Vec<(PartitionIndex, Arc<PartitionState>)> = changes
+            .into_iter()
+            .map(|(index, state)| (index, Arc::new(state)))
+            .collect();
         for (index, state) in &changes {
             self.append_writes_until_now(*index);
             if let Some(partition) = self.partition_mut(*index) {
-                let (id, before) = (partition.id, std::mem::replace(&mut partition.state, Arc::clone(state)));
-                let is_removed =
-                    |broker: &&BrokerId| !state.replicas.contains(broker) && !before.adding.contains(broker);
+                let (id, before) = (
+                    partition.id,
+                    std::mem::replace(&mut partition.state, Arc::clone(state)),
+                );
+                let is_removed = |broker: &&BrokerId| {
+                    !state.replicas.contains(broker) && !before.adding.contains(broker)
+                };
                 let cause = self.late_failovers.remove(&id);
                 if let Some(late) = cause
                     && !state.removing.is_empty()
                 {
-                    let cancellable_since = (!state.isr.is_empty()).then(|| late.cancellable_since.unwrap_or(self.now));
-                    self.late_failovers.insert(id, LateFailover { cancellable_since, ..late });
+                    let cancellable_since =
+                        (!state.isr.is_empty()).then(|| late.cancellable_since.unwrap_or(self.now));
+                    self.late_failovers.insert(
+                        id,
+                        LateFailover {
+                            cancellable_since,
+                            ..late
+                        },
+                    );
                 }
                 let removed = |broker: &BrokerId| RemovedReplica {
                     partition: id,
@@ -55,16 +75,31 @@ impl Kafka {
                     had: before.replicas.len(),
                     cause,
                 };
-                self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(removed));
+                self.removed_replicas
+                    .extend(before.replicas.iter().filter(is_removed).map(removed));
                 self.recent_states.add_state(self.now, *index, before);
             }
         }
-        self.changed_partitions.extend(changes.iter().map(|(index, _)| *index).chain(gone.iter().copied()));
+        self.changed_partitions.extend(
+            changes
+                .iter()
+                .map(|(index, _)| *index)
+                .chain(gone.iter().copied()),
+        );
         self.brokers_or_topics_changed = true;
-        let batch = Arc::new(MetadataBatch { changes, deleted: gone });
+        let batch = Arc::new(MetadataBatch {
+            changes,
+            deleted: gone,
+        });
         let brokers: Vec<BrokerId> = self.brokers.keys().copied().collect();
         for id in brokers {
-            let Some(broker) = self.brokers.get_mut(&id).filter(|broker| broker.has_started()) else { continue };
+            let Some(broker) = self
+                .brokers
+                .get_mut(&id)
+                .filter(|broker| broker.has_started())
+            else {
+                continue;
+            };
             broker.unapplied_metadata.push_back(Arc::clone(&batch));
             if broker.reading_metadata_since.is_some() {
                 self.schedule_apply(id, &batch);
@@ -77,39 +112,56 @@ impl Kafka {
 
     pub(super) fn grow_metadata_log(&mut self, records: u64) {
         self.metadata_log_end = self.metadata_log_end.saturating_add(records);
-        self.metadata_log_growth.push_back((self.now, self.metadata_log_end));
-        while self.metadata_log_growth.front().is_some_and(|(at, _)| at.plus(timing::GROWTH_KEPT_FOR) < self.now) {
-            self.metadata_log_end_before =
-                self.metadata_log_growth.pop_front().map_or(self.metadata_log_end_before, |(_, end)| end);
+        self.metadata_log_growth
+            .push_back((self.now, self.metadata_log_end));
+        while self
+            .metadata_log_growth
+            .front()
+            .is_some_and(|(at, _)| at.plus(timing::GROWTH_KEPT_FOR) < self.now)
+        {
+            self.metadata_log_end_before = self
+                .metadata_log_growth
+                .pop_front()
+                .map_or(self.metadata_log_end_before, |(_, end)| end);
         }
         self.recent_states.drop_expired(self.now);
     }
 
-    /// Keeps the current metadata as the view of each broker that will not see the next change in time.
+    /// Keeps the current metadata as the view of each broker that will not see the next change in
+    /// time.
     ///
-    /// Brokers that read the log have a change within [`timing::METADATA_DELAY`]. The model treats this as immediate,
-    /// because a copy of the topology for each change would be expensive. Brokers of 3.9 need up to 0.5 s, so they get
-    /// a copy.
+    /// Brokers that read the log have a change within [`timing::METADATA_DELAY`]. The model treats
+    /// this as immediate, because a copy of the topology for each change would be expensive.
+    /// Brokers of 3.9 need up to 0.5 s, so they get a copy.
     pub(super) fn save_stale_views(&mut self) {
         let delayed = self.version == Version::V3_9;
         let needs_view = |broker: &Broker| {
-            let is_late = delayed || broker.reading_metadata_since.is_none() || !broker.metadata_delay.is_zero();
+            let is_late = delayed
+                || broker.reading_metadata_since.is_none()
+                || !broker.metadata_delay.is_zero();
             broker.has_started() && broker.stale_view.is_none() && is_late
         };
         if !self.brokers.values().any(needs_view) {
             return;
         }
         let before = self.topology();
-        for broker in self.brokers.values_mut().filter(|broker| needs_view(broker)) {
+        for broker in self
+            .brokers
+            .values_mut()
+            .filter(|broker| needs_view(broker))
+        {
             broker.stale_view = Some(Arc::clone(&before));
             broker.stale_view_since = self.now;
         }
     }
 
     pub(super) fn drop_stale_view(&mut self, id: BrokerId) {
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         if broker.stale_view.take().is_some() {
-            self.recent_states.add_stale_view(broker.stale_view_since, self.now);
+            self.recent_states
+                .add_stale_view(broker.stale_view_since, self.now);
         }
     }
 
@@ -117,17 +169,24 @@ impl Kafka {
         let read = self.random_time(self.version.metadata_delay());
         let (mut elected, mut others) = (0_usize, 0_usize);
         for (index, state) in &batch.changes {
-            let view = self.partition(*index).and_then(|partition| partition.replica(id));
+            let view = self
+                .partition(*index)
+                .and_then(|partition| partition.replica(id));
             match view.map(|replica| replica.applied_state.leader_epoch == state.leader_epoch) {
                 Some(false) => elected = elected.saturating_add(1),
                 Some(true) => others = others.saturating_add(1),
                 None => {}
             }
         }
-        let work = scale(timing::LEADER_CHANGE_WORK, elected).saturating_add(scale(timing::OTHER_CHANGE_WORK, others));
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
-        let begins =
-            read.plus(broker.metadata_delay).max(broker.busy_until).max(broker.reading_metadata_since.unwrap_or(read));
+        let work = scale(timing::LEADER_CHANGE_WORK, elected)
+            .saturating_add(scale(timing::OTHER_CHANGE_WORK, others));
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
+        let begins = read
+            .plus(broker.metadata_delay)
+            .max(broker.busy_until)
+            .max(broker.reading_metadata_since.unwrap_or(read));
         broker.busy_until = begins.plus(work);
         let (at, reading) = (broker.busy_until, broker.metadata_read_session);
         self.schedule_broker_task(at, id, BrokerTask::ApplyMetadata(reading));
@@ -135,32 +194,44 @@ impl Kafka {
 
     /// Applies the oldest batch that the broker has not applied yet.
     pub(super) fn apply_metadata(&mut self, id: BrokerId, reading: u64) {
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         if broker.metadata_read_session != reading || broker.reading_metadata_since.is_none() {
             return;
         }
-        let Some(batch) = broker.unapplied_metadata.pop_front() else { return };
+        let Some(batch) = broker.unapplied_metadata.pop_front() else {
+            return;
+        };
         if broker.unapplied_metadata.is_empty() {
             self.drop_stale_view(id);
         }
         let mut touched = Vec::new();
         for (index, state) in &batch.changes {
             let concerned = state.replicas.contains(&id)
-                || self.partition(*index).is_some_and(|partition| partition.replica(id).is_some());
+                || self
+                    .partition(*index)
+                    .is_some_and(|partition| partition.replica(id).is_some());
             if concerned {
                 self.apply_partition_state(*index, id, state);
                 touched.push(*index);
             }
         }
-        batch.deleted.iter().for_each(|index| self.drop_replica(*index, id));
+        batch
+            .deleted
+            .iter()
+            .for_each(|index| self.drop_replica(*index, id));
         self.update_fetching(&touched, timing::FIRST_FETCH);
     }
 
-    /// Updates whether a broker can read the metadata log. After an interruption, it starts to read again after a delay
-    /// from `range`.
+    /// Updates whether a broker can read the metadata log. After an interruption, it starts to read
+    /// again after a delay from `range`.
     pub(super) fn update_metadata_reading(&mut self, id: BrokerId, range: timing::Range) {
-        let connected = self.working_controller().is_some() && self.link_to_active_controller(id) == Connectivity::Open;
-        let Some(broker) = self.brokers.get(&id) else { return };
+        let connected = self.working_controller().is_some()
+            && self.link_to_active_controller(id) == Connectivity::Open;
+        let Some(broker) = self.brokers.get(&id) else {
+            return;
+        };
         let can = connected
             && broker.process == ProcessState::Running
             && broker.phase != BrokerPhase::Starting
@@ -170,43 +241,67 @@ impl Kafka {
             (Some(_), false) => {
                 let position = self.metadata_position(id);
                 let now = self.now;
-                let Some(broker) = self.brokers.get_mut(&id) else { return };
-                broker.metadata_read_to = position.map_or(broker.metadata_read_to, |position| position.log_end.0);
-                broker.last_metadata_fetch =
-                    now.minus(position.map_or_else(Default::default, |position| position.fetched_ago));
+                let Some(broker) = self.brokers.get_mut(&id) else {
+                    return;
+                };
+                broker.metadata_read_to =
+                    position.map_or(broker.metadata_read_to, |position| position.log_end.0);
+                broker.last_metadata_fetch = now
+                    .minus(position.map_or_else(Default::default, |position| position.fetched_ago));
                 broker.reading_metadata_since = None;
             }
             (None, true) => {
                 let since = self.random_time(range);
-                let Some(broker) = self.brokers.get_mut(&id) else { return };
+                let Some(broker) = self.brokers.get_mut(&id) else {
+                    return;
+                };
                 broker.reading_metadata_since = Some(since);
                 broker.metadata_read_session = broker.metadata_read_session.saturating_add(1);
                 broker.busy_until = since;
-                let waiting: Vec<Arc<MetadataBatch>> = broker.unapplied_metadata.iter().cloned().collect();
-                waiting.iter().for_each(|batch| self.schedule_apply(id, batch));
+                let waiting: Vec<Arc<MetadataBatch>> =
+                    broker.unapplied_metadata.iter().cloned().collect();
+                waiting
+                    .iter()
+                    .for_each(|batch| self.schedule_apply(id, batch));
             }
         }
     }
 
-    /// Returns a broker's position in the metadata log, as the active controller knows it from the last fetch.
+    /// Returns a broker's position in the metadata log, as the active controller knows it from the
+    /// last fetch.
     pub(super) fn metadata_position(&self, id: BrokerId) -> Option<FetchPosition> {
         let broker = self.brokers.get(&id)?;
-        let since = match broker.reading_metadata_since.filter(|since| *since <= self.now) {
+        let since = match broker
+            .reading_metadata_since
+            .filter(|since| *since <= self.now)
+        {
             Some(since) => since,
             None => {
                 let fetched_ago = self.now.since(broker.last_metadata_fetch);
-                return Some(FetchPosition { log_end: Offset(broker.metadata_read_to), fetched_ago });
+                return Some(FetchPosition {
+                    log_end: Offset(broker.metadata_read_to),
+                    fetched_ago,
+                });
             }
         };
         // Derive the delay from record and broker, so that repeated calls return the same position.
         let lag = |end: u64| {
-            SimRng::new(end.rotate_left(17) ^ u64::from(id.0.unsigned_abs())).duration_in(timing::METADATA_DELAY)
+            SimRng::new(end.rotate_left(17) ^ u64::from(id.0.unsigned_abs()))
+                .duration_in(timing::METADATA_DELAY)
         };
         let known = |(at, end): &(Timestamp, u64)| (at.plus(lag(*end)).max(since), *end);
-        let newest = self.metadata_log_growth.iter().rev().map(known).find(|(fetched, _)| *fetched <= self.now);
+        let newest = self
+            .metadata_log_growth
+            .iter()
+            .rev()
+            .map(known)
+            .find(|(fetched, _)| *fetched <= self.now);
         let (fetched, end) = newest.unwrap_or((since, self.metadata_log_end_before));
         let fetched_ago = self.now.since(fetched).min(timing::METADATA_FETCH_WAIT);
-        Some(FetchPosition { log_end: Offset(end.max(broker.metadata_read_to)), fetched_ago })
+        Some(FetchPosition {
+            log_end: Offset(end.max(broker.metadata_read_to)),
+            fetched_ago,
+        })
     }
 
     /// Returns the metadata as clients see it.
@@ -224,9 +319,13 @@ impl Kafka {
         let topology = Arc::make_mut(&mut self.topology);
         (topology.brokers, topology.topics) = (brokers, topics);
         for index in std::mem::take(&mut self.changed_partitions) {
-            let Some(partition) = self.partitions.get(index.0) else { continue };
+            let Some(partition) = self.partitions.get(index.0) else {
+                continue;
+            };
             if partition.exists {
-                topology.partitions.insert(partition.id, partition_topology(&partition.state));
+                topology
+                    .partitions
+                    .insert(partition.id, partition_topology(&partition.state));
             } else {
                 topology.partitions.remove(&partition.id);
             }
@@ -240,7 +339,11 @@ impl Kafka {
             internal: topic.name.starts_with("__"),
             min_isr: Some(topic.min_isr.unwrap_or(self.settings.min_isr)),
         };
-        self.catalogue.topics.iter().map(|(id, topic)| (*id, shaped(topic))).collect()
+        self.catalogue
+            .topics
+            .iter()
+            .map(|(id, topic)| (*id, shaped(topic)))
+            .collect()
     }
 
     fn topology_registrations(&self) -> BTreeMap<BrokerId, Registration> {
@@ -250,12 +353,20 @@ impl Kafka {
             let rack = self.brokers.get(id).and_then(|broker| broker.rack.clone());
             all.insert(*id, Registration { rack, state });
         }
-        if self.brokers.keys().any(|id| !self.registrations.contains_key(id)) {
+        if self
+            .brokers
+            .keys()
+            .any(|id| !self.registrations.contains_key(id))
+        {
             let existing = self.partitions.iter().filter(|partition| partition.exists);
-            let named: BTreeSet<BrokerId> =
-                existing.flat_map(|partition| partition.state.replicas.iter().copied()).collect();
+            let named: BTreeSet<BrokerId> = existing
+                .flat_map(|partition| partition.state.replicas.iter().copied())
+                .collect();
             for id in named {
-                let missing = Registration { rack: None, state: self.state_for_clients(BrokerState::Unregistered) };
+                let missing = Registration {
+                    rack: None,
+                    state: self.state_for_clients(BrokerState::Unregistered),
+                };
                 all.entry(id).or_insert(missing);
             }
         }
@@ -265,7 +376,9 @@ impl Kafka {
     /// Clients never learn that a broker shuts down and, before 4.0, not why a broker is missing.
     fn state_for_clients(&self, state: BrokerState) -> BrokerState {
         match state {
-            BrokerState::Fenced | BrokerState::Unregistered if self.version == Version::V3_9 => BrokerState::Unknown,
+            BrokerState::Fenced | BrokerState::Unregistered if self.version == Version::V3_9 => {
+                BrokerState::Unknown
+            }
             BrokerState::ShuttingDown => BrokerState::Active,
             state => state,
         }
@@ -276,17 +389,25 @@ impl MetadataBatch {
     /// Merges batches. A broker that reads them late sees only the final state of each partition.
     fn merge(batches: &VecDeque<Arc<Self>>) -> Self {
         let changes = batches.iter().flat_map(|batch| &batch.changes);
-        let newest: BTreeMap<PartitionIndex, Arc<PartitionState>> =
-            changes.map(|(index, state)| (*index, Arc::clone(state))).collect();
-        let gone = batches.iter().flat_map(|batch| batch.deleted.iter().copied()).collect();
-        Self { changes: newest.into_iter().collect(), deleted: gone }
+        let newest: BTreeMap<PartitionIndex, Arc<PartitionState>> = changes
+            .map(|(index, state)| (*index, Arc::clone(state)))
+            .collect();
+        let gone = batches
+            .iter()
+            .flat_map(|batch| batch.deleted.iter().copied())
+            .collect();
+        Self {
+            changes: newest.into_iter().collect(),
+            deleted: gone,
+        }
     }
 }
 
 impl Broker {
     /// Returns whether the broker has read the metadata log since its start and follows it.
     pub(super) fn has_started(&self) -> bool {
-        self.process != ProcessState::Dead && matches!(self.phase, BrokerPhase::Serving | BrokerPhase::ShuttingDown)
+        self.process != ProcessState::Dead
+            && matches!(self.phase, BrokerPhase::Serving | BrokerPhase::ShuttingDown)
     }
 }
 

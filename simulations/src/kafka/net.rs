@@ -1,15 +1,20 @@
-//! Connections between clients and servers: opening, sending, closing, and the effects of network faults.
+//! Connections between clients and servers: opening, sending, closing, and the effects of network
+//! faults.
 //!
-//! A frozen path loses nothing: held data arrives when the path opens, like a TCP retransmission. A request that
-//! changes the cluster is executed even if its client has closed the connection. Requests behind it are not: the broker
-//! notices the closed connection when it writes the answer.
+//! A frozen path loses nothing: held data arrives when the path opens, like a TCP retransmission. A
+//! request that changes the cluster is executed even if its client has closed the connection.
+//! Requests behind it are not: the broker notices the closed connection when it writes the answer.
 
 use std::collections::VecDeque;
 
 use super::events::ModelEvent;
 use super::fault::{Direction, Listener};
-use super::protocol::{Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
-use super::state::{Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket};
+use super::protocol::{
+    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+};
+use super::state::{
+    Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket,
+};
 use super::{Kafka, timing};
 use crate::sim_rng::SimRng;
 use tanist_model::time::Timestamp;
@@ -32,8 +37,8 @@ impl Connectivity {
 
 const FIRST_CONSUMER_SOCKET: u64 = 1 << 63;
 
-/// The connections of consumers have random numbers and socket numbers of their own, so that they do not change the rest
-/// of a run.
+/// The connections of consumers have random numbers and socket numbers of their own, so that they
+/// do not change the rest of a run.
 #[derive(Debug)]
 pub(super) struct SeparateSockets {
     rng: SimRng,
@@ -42,7 +47,10 @@ pub(super) struct SeparateSockets {
 
 impl SeparateSockets {
     pub(super) fn for_consumers(seed: u64) -> Self {
-        Self { rng: SimRng::for_purpose(seed, "kafka's readers"), last_socket: FIRST_CONSUMER_SOCKET }
+        Self {
+            rng: SimRng::for_purpose(seed, "kafka's readers"),
+            last_socket: FIRST_CONSUMER_SOCKET,
+        }
     }
 }
 
@@ -66,7 +74,10 @@ impl Kafka {
     }
 
     pub(super) fn path_state(&self, connection_id: ConnectionId) -> PathState {
-        self.network_paths.get(&network_path(connection_id)).copied().unwrap_or_default()
+        self.network_paths
+            .get(&network_path(connection_id))
+            .copied()
+            .unwrap_or_default()
     }
 
     pub(super) fn open_connection(&mut self, connection_id: ConnectionId) -> CallId {
@@ -76,7 +87,12 @@ impl Kafka {
         call
     }
 
-    fn create_connection(&mut self, connection_id: ConnectionId, call: CallId, state: ConnectionState) -> Socket {
+    fn create_connection(
+        &mut self,
+        connection_id: ConnectionId,
+        call: CallId,
+        state: ConnectionState,
+    ) -> Socket {
         let socket = self.new_socket(connection_id);
         let connection = Connection {
             id: connection_id,
@@ -92,21 +108,35 @@ impl Kafka {
         };
         self.connections.insert(socket, connection);
         self.open_sockets.insert(connection_id, socket);
-        let arrives = self.random_time_for(socket, timing::ONE_WAY).plus(self.path_state(connection_id).delay);
+        let arrives = self
+            .random_time_for(socket, timing::ONE_WAY)
+            .plus(self.path_state(connection_id).delay);
         self.schedule_at(arrives, ModelEvent::ConnectArrived(socket));
         socket
     }
 
-    pub(super) fn transmit(&mut self, connection_id: ConnectionId, request: ClusterRequest) -> CallId {
+    pub(super) fn transmit(
+        &mut self,
+        connection_id: ConnectionId,
+        request: ClusterRequest,
+    ) -> CallId {
         let call = self.next_call_id();
         let open = self.open_sockets.get(&connection_id).copied();
-        let socket =
-            open.unwrap_or_else(|| self.create_connection(connection_id, call, ConnectionState::ConnectingForRequest));
-        let earliest = self.random_time_for(socket, timing::ONE_WAY).plus(self.path_state(connection_id).delay);
-        let Some(connection) = self.connections.get_mut(&socket) else { return call };
+        let socket = open.unwrap_or_else(|| {
+            self.create_connection(connection_id, call, ConnectionState::ConnectingForRequest)
+        });
+        let earliest = self
+            .random_time_for(socket, timing::ONE_WAY)
+            .plus(self.path_state(connection_id).delay);
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return call;
+        };
         connection.in_flight.push_back((call, request));
         connection.last_request_arrival = connection.last_request_arrival.max(earliest);
-        let (arrives, opened) = (connection.last_request_arrival, connection.state == ConnectionState::Open);
+        let (arrives, opened) = (
+            connection.last_request_arrival,
+            connection.state == ConnectionState::Open,
+        );
         if opened {
             self.schedule_at(arrives, ModelEvent::RequestArrived(socket));
         }
@@ -114,13 +144,26 @@ impl Kafka {
     }
 
     pub(super) fn close_connection(&mut self, connection_id: ConnectionId) {
-        let Some(socket) = self.open_sockets.remove(&connection_id) else { return };
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
-        connection.in_flight.retain(|(_, request)| request.changes_cluster());
-        connection.received.retain(|(_, request)| request.changes_cluster());
-        let busy = connection.serving.as_ref().is_some_and(|(_, request)| request.changes_cluster());
+        let Some(socket) = self.open_sockets.remove(&connection_id) else {
+            return;
+        };
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
+        connection
+            .in_flight
+            .retain(|(_, request)| request.changes_cluster());
+        connection
+            .received
+            .retain(|(_, request)| request.changes_cluster());
+        let busy = connection
+            .serving
+            .as_ref()
+            .is_some_and(|(_, request)| request.changes_cluster());
         connection.received.truncate(usize::from(!busy));
-        connection.in_flight.truncate(usize::from(!busy && connection.received.is_empty()));
+        connection
+            .in_flight
+            .truncate(usize::from(!busy && connection.received.is_empty()));
         let left = busy || !connection.in_flight.is_empty() || !connection.received.is_empty();
         if connection.state == ConnectionState::Open && left {
             connection.state = ConnectionState::ClosedByClient;
@@ -130,20 +173,32 @@ impl Kafka {
     }
 
     pub(super) fn accept_connection(&mut self, socket: Socket) {
-        let Some(connection) = self.connections.get(&socket) else { return };
-        if !matches!(connection.state, ConnectionState::Connecting | ConnectionState::ConnectingForRequest) {
+        let Some(connection) = self.connections.get(&socket) else {
+            return;
+        };
+        if !matches!(
+            connection.state,
+            ConnectionState::Connecting | ConnectionState::ConnectingForRequest
+        ) {
             return;
         }
-        let (connection_id, asked) = (connection.id, connection.state == ConnectionState::Connecting);
+        let (connection_id, asked) = (
+            connection.id,
+            connection.state == ConnectionState::Connecting,
+        );
         let path_state = self.path_state(connection_id);
         if let Connectivity::Frozen(_) = path_state.connectivity {
             // The client keeps trying to connect until the path opens.
             return;
         }
-        if path_state.connectivity == Connectivity::Cut || !self.is_listening(connection_id.endpoint) {
+        if path_state.connectivity == Connectivity::Cut
+            || !self.is_listening(connection_id.endpoint)
+        {
             return self.close_by_server(socket, timing::ONE_WAY);
         }
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
         connection.state = ConnectionState::Open;
         let (call, waiting) = (connection.opened_by, connection.in_flight.len());
         let arrives = connection.last_request_arrival.max(self.now);
@@ -159,47 +214,88 @@ impl Kafka {
     }
 
     pub(super) fn receive_request(&mut self, socket: Socket) {
-        let Some(connection_id) = self.connections.get(&socket).map(|connection| connection.id) else { return };
-        if !self.path_state(connection_id).connectivity.delivers_requests() {
+        let Some(connection_id) = self
+            .connections
+            .get(&socket)
+            .map(|connection| connection.id)
+        else {
+            return;
+        };
+        if !self
+            .path_state(connection_id)
+            .connectivity
+            .delivers_requests()
+        {
             return;
         }
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
         if connection.state == ConnectionState::ClosedByServer {
             return;
         }
         if let Some((call, request)) = connection.in_flight.pop_front() {
             self.start_fault_at_failover(connection_id.endpoint, &request);
-            self.connections.entry(socket).and_modify(|connection| connection.received.push_back((call, request)));
+            self.connections
+                .entry(socket)
+                .and_modify(|connection| connection.received.push_back((call, request)));
             self.serve_next(socket);
         }
     }
 
     /// Starts the next request of a connection, if the server is not busy with another one.
     pub(super) fn serve_next(&mut self, socket: Socket) {
-        let Some(connection) = self.connections.get(&socket) else { return };
-        if connection.serving.is_some() || self.process(connection.id.endpoint) != ProcessState::Running {
+        let Some(connection) = self.connections.get(&socket) else {
+            return;
+        };
+        if connection.serving.is_some()
+            || self.process(connection.id.endpoint) != ProcessState::Running
+        {
             return;
         }
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
-        let Some((call, request)) = connection.received.pop_front() else { return };
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
+        let Some((call, request)) = connection.received.pop_front() else {
+            return;
+        };
         connection.serving = Some((call, request.clone()));
         self.begin_request(socket, request);
     }
 
-    /// Ends the work on a request: sends the answer or holds it back on the path, then starts the next request.
+    /// Ends the work on a request: sends the answer or holds it back on the path, then starts the
+    /// next request.
     pub(super) fn finish_request(&mut self, socket: Socket, answer: Box<Answer>) {
-        let Some(connection_id) = self.connections.get(&socket).map(|connection| connection.id) else { return };
+        let Some(connection_id) = self
+            .connections
+            .get(&socket)
+            .map(|connection| connection.id)
+        else {
+            return;
+        };
         if self.process(connection_id.endpoint) == ProcessState::Stopped {
-            self.postpone(connection_id.endpoint, ModelEvent::AnswerReady(socket, answer));
+            self.postpone(
+                connection_id.endpoint,
+                ModelEvent::AnswerReady(socket, answer),
+            );
             return;
         }
-        let lets_out = self.path_state(connection_id).connectivity.delivers_answers();
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
-        let Some((call, _)) = connection.serving.take() else { return };
+        let lets_out = self
+            .path_state(connection_id)
+            .connectivity
+            .delivers_answers();
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
+        let Some((call, _)) = connection.serving.take() else {
+            return;
+        };
         match connection.state {
             ConnectionState::Open if lets_out => self.deliver_answer(socket, call, answer),
             ConnectionState::Open => connection.held_answers.push((call, answer)),
-            ConnectionState::ClosedByClient if connection.in_flight.is_empty() && connection.received.is_empty() => {
+            ConnectionState::ClosedByClient
+                if connection.in_flight.is_empty() && connection.received.is_empty() =>
+            {
                 self.connections.remove(&socket);
                 return;
             }
@@ -212,29 +308,60 @@ impl Kafka {
     }
 
     fn deliver_answer(&mut self, socket: Socket, call: CallId, answer: Box<Answer>) {
-        let Some(connection_id) = self.connections.get(&socket).map(|connection| connection.id) else { return };
+        let Some(connection_id) = self
+            .connections
+            .get(&socket)
+            .map(|connection| connection.id)
+        else {
+            return;
+        };
         let throttled_for = self.path_state(connection_id).throttle;
-        self.deliver_event(socket, call, ClientEvent::Answered { answer, throttle_time: throttled_for });
+        self.deliver_event(
+            socket,
+            call,
+            ClientEvent::Answered {
+                answer,
+                throttle_time: throttled_for,
+            },
+        );
     }
 
     /// Delivers an event to the client, never before earlier events of the same connection.
     pub(super) fn deliver_event(&mut self, socket: Socket, call: CallId, event: ClientEvent) {
-        let Some(connection_id) = self.connections.get(&socket).map(|connection| connection.id) else { return };
-        let earliest = self.random_time_for(socket, timing::ONE_WAY).plus(self.path_state(connection_id).delay);
+        let Some(connection_id) = self
+            .connections
+            .get(&socket)
+            .map(|connection| connection.id)
+        else {
+            return;
+        };
+        let earliest = self
+            .random_time_for(socket, timing::ONE_WAY)
+            .plus(self.path_state(connection_id).delay);
         if let Some(connection) = self.connections.get_mut(&socket) {
             connection.last_delivery = connection.last_delivery.max(earliest);
             let at = connection.last_delivery;
-            self.deliveries.push(Delivery { at, connection: connection_id, call, event });
+            self.deliveries.push(Delivery {
+                at,
+                connection: connection_id,
+                call,
+                event,
+            });
         }
     }
 
-    /// Closes a connection on the server's side. The client gets an event, unless a frozen path prevents it.
+    /// Closes a connection on the server's side. The client gets an event, unless a frozen path
+    /// prevents it.
     pub(super) fn close_by_server(&mut self, socket: Socket, range: timing::Range) {
-        let Some(connection) = self.connections.get(&socket) else { return };
+        let Some(connection) = self.connections.get(&socket) else {
+            return;
+        };
         let (connection_id, call, state) = (connection.id, connection.opened_by, connection.state);
         let last_delivery = connection.last_delivery;
         let event = match state {
-            ConnectionState::Connecting | ConnectionState::ConnectingForRequest => ClientEvent::Refused,
+            ConnectionState::Connecting | ConnectionState::ConnectingForRequest => {
+                ClientEvent::Refused
+            }
             ConnectionState::Open | ConnectionState::ClosedByServer => ClientEvent::Closed,
             ConnectionState::ClosedByClient => {
                 self.connections.remove(&socket);
@@ -254,10 +381,16 @@ impl Kafka {
         if self.open_sockets.get(&connection_id) == Some(&socket) {
             self.open_sockets.remove(&connection_id);
         }
-        self.deliveries.push(Delivery { at, connection: connection_id, call, event });
+        self.deliveries.push(Delivery {
+            at,
+            connection: connection_id,
+            call,
+            event,
+        });
     }
 
-    /// Changes the state of a path. This closes its connections or releases the data that it held back.
+    /// Changes the state of a path. This closes its connections or releases the data that it held
+    /// back.
     pub(super) fn change_path(&mut self, path: NetworkPath, change: impl FnOnce(&mut PathState)) {
         let path_state = self.network_paths.entry(path).or_default();
         let before = path_state.connectivity;
@@ -266,19 +399,26 @@ impl Kafka {
         if connectivity == before {
             return;
         }
-        let on_path = self.connections.iter().filter(|(_, connection)| network_path(connection.id) == path);
+        let on_path = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| network_path(connection.id) == path);
         let sockets: Vec<Socket> = on_path.map(|(socket, _)| *socket).collect();
         for socket in sockets {
             match connectivity {
                 Connectivity::Cut => self.close_by_server(socket, timing::ONE_WAY),
-                Connectivity::Open | Connectivity::Frozen(_) => self.release_held(socket, connectivity),
+                Connectivity::Open | Connectivity::Frozen(_) => {
+                    self.release_held(socket, connectivity)
+                }
             }
         }
     }
 
     /// Sends the data of a frozen path that can pass now.
     fn release_held(&mut self, socket: Socket, connectivity: Connectivity) {
-        let Some(connection) = self.connections.get_mut(&socket) else { return };
+        let Some(connection) = self.connections.get_mut(&socket) else {
+            return;
+        };
         match connection.state {
             ConnectionState::ClosedByServer if connectivity.delivers_answers() => {
                 return self.close_by_server(socket, timing::ONE_WAY);
@@ -287,11 +427,20 @@ impl Kafka {
                 let arrives = self.random_time_for(socket, timing::ONE_WAY);
                 return self.schedule_at(arrives, ModelEvent::ConnectArrived(socket));
             }
-            ConnectionState::Open | ConnectionState::ClosedByClient | ConnectionState::ClosedByServer => {}
+            ConnectionState::Open
+            | ConnectionState::ClosedByClient
+            | ConnectionState::ClosedByServer => {}
         }
-        let waiting = if connectivity.delivers_requests() { connection.in_flight.len() } else { 0 };
-        let held_answers =
-            if connectivity.delivers_answers() { std::mem::take(&mut connection.held_answers) } else { Vec::new() };
+        let waiting = if connectivity.delivers_requests() {
+            connection.in_flight.len()
+        } else {
+            0
+        };
+        let held_answers = if connectivity.delivers_answers() {
+            std::mem::take(&mut connection.held_answers)
+        } else {
+            Vec::new()
+        };
         for (call, answer) in held_answers {
             self.deliver_answer(socket, call, answer);
         }
@@ -305,7 +454,10 @@ impl Kafka {
         for socket in self.sockets_of(endpoint) {
             // Connections that are still being opened are refused on arrival.
             if self.connections.get(&socket).is_some_and(|connection| {
-                matches!(connection.state, ConnectionState::Open | ConnectionState::ClosedByClient)
+                matches!(
+                    connection.state,
+                    ConnectionState::Open | ConnectionState::ClosedByClient
+                )
             }) {
                 self.close_by_server(socket, timing::FIN);
             }
@@ -313,26 +465,36 @@ impl Kafka {
     }
 
     pub(super) fn sockets_of(&self, endpoint: Endpoint) -> Vec<Socket> {
-        let of_endpoint = self.connections.iter().filter(|(_, connection)| connection.id.endpoint == endpoint);
+        let of_endpoint = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| connection.id.endpoint == endpoint);
         of_endpoint.map(|(socket, _)| *socket).collect()
     }
 }
 
 pub(super) fn network_path(connection_id: ConnectionId) -> NetworkPath {
     match connection_id.endpoint {
-        Endpoint::Broker(id) => NetworkPath::Broker(id, Listener::from_client(connection_id.client)),
-        Endpoint::Controller(_) => NetworkPath::Controllers(Listener::from_client(connection_id.client)),
+        Endpoint::Broker(id) => {
+            NetworkPath::Broker(id, Listener::from_client(connection_id.client))
+        }
+        Endpoint::Controller(_) => {
+            NetworkPath::Controllers(Listener::from_client(connection_id.client))
+        }
     }
 }
 
 impl ClusterRequest {
     /// Returns whether the request needs a right on the topic instead of one on the cluster.
     pub(super) fn needs_topic_rights(&self) -> bool {
-        matches!(self, Self::Produce { .. } | Self::Fetch(_) | Self::FindLeader(_) | Self::ListOffsets(_))
+        matches!(
+            self,
+            Self::Produce { .. } | Self::Fetch(_) | Self::FindLeader(_) | Self::ListOffsets(_)
+        )
     }
 
-    /// Returns whether the request changes the cluster, so that it matters even if the client does not wait for the
-    /// answer.
+    /// Returns whether the request changes the cluster, so that it matters even if the client does
+    /// not wait for the answer.
     pub(super) fn changes_cluster(&self) -> bool {
         match self {
             Self::Shared(request) => request.is_change(),

@@ -1,6 +1,8 @@
-//! Computes how a partition changes in the metadata log: its leader, its ISR and the progress of a reassignment.
+//! Computes how a partition changes in the metadata log: its leader, its ISR and the progress of a
+//! reassignment.
 //!
-//! These are pure functions that follow the rules of `PartitionChangeBuilder` in Kafka's controller.
+//! These are pure functions that follow the rules of `PartitionChangeBuilder` in Kafka's
+//! controller.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +29,8 @@ impl PartitionState {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Returns this state after another change in the same batch. Both were computed from the `old` state, and the second one
-    /// sets only the fields that differ from it.
+    /// Returns this state after another change in the same batch. Both were computed from the `old`
+    /// state, and the second one sets only the fields that differ from it.
     pub(super) fn followed_by(mut self, change: &Self, old: &Self) -> Self {
         let set = |field: &mut Vec<BrokerId>, new: &Vec<BrokerId>, old: &Vec<BrokerId>| {
             if new != old {
@@ -48,7 +50,8 @@ impl PartitionState {
         self
     }
 
-    /// Returns the effective `min.insync.replicas`, which is never larger than the number of replicas.
+    /// Returns the effective `min.insync.replicas`, which is never larger than the number of
+    /// replicas.
     pub(super) fn min_isr(&self, configured: u16) -> usize {
         usize::from(configured).min(self.replicas.len())
     }
@@ -70,7 +73,8 @@ pub(super) struct PartitionChange<'a> {
     min_isr: u16,
     election: Election,
     next: PartitionState,
-    /// The broker that leaves the ISR. It must not lead, although its registration may still be active.
+    /// The broker that leaves the ISR. It must not lead, although its registration may still be
+    /// active.
     leaving: Option<BrokerId>,
     unclean_shutdown: Option<BrokerId>,
 }
@@ -111,12 +115,20 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Starts a reassignment. The replicas to remove stay at the end of the list, ordered by ID. As in Kafka, an
-    /// earlier reassignment stays in force where the new one adds or removes nothing.
+    /// Starts a reassignment. The replicas to remove stay at the end of the list, ordered by ID. As
+    /// in Kafka, an earlier reassignment stays in force where the new one adds or removes nothing.
     pub(super) fn reassign_to(mut self, wanted: &[BrokerId]) -> Self {
         let present = &self.old.replicas;
-        let removing: BTreeSet<BrokerId> = present.iter().filter(|broker| !wanted.contains(broker)).copied().collect();
-        let adding: BTreeSet<BrokerId> = wanted.iter().filter(|broker| !present.contains(broker)).copied().collect();
+        let removing: BTreeSet<BrokerId> = present
+            .iter()
+            .filter(|broker| !wanted.contains(broker))
+            .copied()
+            .collect();
+        let adding: BTreeSet<BrokerId> = wanted
+            .iter()
+            .filter(|broker| !present.contains(broker))
+            .copied()
+            .collect();
         self.next.replicas = wanted.iter().chain(&removing).copied().collect();
         if !adding.is_empty() {
             self.next.adding = adding.into_iter().collect();
@@ -141,8 +153,12 @@ impl<'a> PartitionChange<'a> {
         self.update_elr();
         let elected = self.elect();
         // The leader epoch also rises if replicas were removed, so that they notice it.
-        let epoch_rises =
-            elected != self.old.leader || self.old.replicas.iter().any(|broker| !self.next.replicas.contains(broker));
+        let epoch_rises = elected != self.old.leader
+            || self
+                .old
+                .replicas
+                .iter()
+                .any(|broker| !self.next.replicas.contains(broker));
         if self.next.isr.is_empty() && !self.kafka.settings.elr {
             self.next.isr.clone_from(&self.old.isr);
         }
@@ -163,15 +179,27 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         let without_removed = |list: &[BrokerId]| -> Vec<BrokerId> {
-            list.iter().filter(|broker| !self.next.removing.contains(broker)).copied().collect()
+            list.iter()
+                .filter(|broker| !self.next.removing.contains(broker))
+                .copied()
+                .collect()
         };
-        let (isr, replicas) = (without_removed(&self.next.isr), without_removed(&self.next.replicas));
+        let (isr, replicas) = (
+            without_removed(&self.next.isr),
+            without_removed(&self.next.replicas),
+        );
         let all_of = |wanted: &[BrokerId]| wanted.iter().all(|broker| isr.contains(broker));
-        let before = self.next.replicas.iter().filter(|broker| !self.next.adding.contains(broker)).count();
+        let before = self
+            .next
+            .replicas
+            .iter()
+            .filter(|broker| !self.next.adding.contains(broker))
+            .count();
         let complete = match self.kafka.version {
             // KAFKA-15665: the ISR must contain the whole new list.
             Version::V3_9 | Version::V4_1 => all_of(&replicas),
-            // KAFKA-19975: the ISR must contain all added replicas, and the whole new list only if it is shorter.
+            // KAFKA-19975: the ISR must contain all added replicas, and the whole new list only if
+            // it is shorter.
             Version::V4_3 | Version::V4_4 | Version::Next => {
                 all_of(&self.next.adding) && (before <= replicas.len() || all_of(&replicas))
             }
@@ -181,7 +209,9 @@ impl<'a> PartitionChange<'a> {
             self.next.replicas = replicas;
             self.next.adding.clear();
             self.next.removing.clear();
-            self.next.elr.retain(|broker| self.next.replicas.contains(broker));
+            self.next
+                .elr
+                .retain(|broker| self.next.replicas.contains(broker));
         }
     }
 
@@ -190,16 +220,19 @@ impl<'a> PartitionChange<'a> {
         if !self.kafka.settings.elr {
             return;
         }
-        // Kafka uses the old number of replicas here, and keeps replicas that are being removed. The recordings of
-        // `remove-to-one` show it.
+        // Kafka uses the old number of replicas here, and keeps replicas that are being removed.
+        // The recordings of `remove-to-one` show it.
         if self.old.min_isr(self.min_isr) <= self.next.isr.len() {
             self.next.elr.clear();
             return;
         }
-        let mut candidates: Vec<BrokerId> = self.old.elr.iter().chain(&self.old.isr).copied().collect();
+        let mut candidates: Vec<BrokerId> =
+            self.old.elr.iter().chain(&self.old.isr).copied().collect();
         candidates.sort_unstable();
         candidates.dedup();
-        candidates.retain(|broker| !self.next.isr.contains(broker) && self.unclean_shutdown != Some(*broker));
+        candidates.retain(|broker| {
+            !self.next.isr.contains(broker) && self.unclean_shutdown != Some(*broker)
+        });
         self.next.elr = candidates;
     }
 
@@ -208,15 +241,28 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn may_lead(&self, broker: BrokerId) -> bool {
-        let clean = self.next.isr.contains(&broker) || (self.next.isr.is_empty() && self.next.elr.contains(&broker));
+        let clean = self.next.isr.contains(&broker)
+            || (self.next.isr.is_empty() && self.next.elr.contains(&broker));
         clean && self.is_acceptable(broker)
     }
 
     /// Returns the new leader. If it was not in the ISR, it becomes the only ISR member.
     fn elect(&mut self) -> Option<BrokerId> {
-        let first_valid = |change: &Self| change.next.replicas.iter().copied().find(|broker| change.may_lead(*broker));
+        let first_valid = |change: &Self| {
+            change
+                .next
+                .replicas
+                .iter()
+                .copied()
+                .find(|broker| change.may_lead(*broker))
+        };
         let present = self.old.leader.filter(|leader| self.may_lead(*leader));
-        let first = self.next.replicas.first().copied().filter(|first| self.may_lead(*first));
+        let first = self
+            .next
+            .replicas
+            .first()
+            .copied()
+            .filter(|first| self.may_lead(*first));
         let elected = match self.election {
             Election::Preferred => first.or(present).or_else(|| first_valid(self)),
             Election::Online | Election::Unclean => present.or_else(|| first_valid(self)),
@@ -229,7 +275,12 @@ impl<'a> PartitionChange<'a> {
             return Some(elected);
         }
         let unclean = self.last_known_leader().or_else(|| {
-            let mut living = self.next.replicas.iter().copied().filter(|broker| self.is_acceptable(*broker));
+            let mut living = self
+                .next
+                .replicas
+                .iter()
+                .copied()
+                .filter(|broker| self.is_acceptable(*broker));
             living.next().filter(|_| self.election == Election::Unclean)
         })?;
         self.next.isr = vec![unclean];
@@ -239,7 +290,9 @@ impl<'a> PartitionChange<'a> {
 
     fn last_known_leader(&self) -> Option<BrokerId> {
         let none_clean = self.next.isr.is_empty() && self.next.elr.is_empty();
-        self.old.last_known_leader.filter(|last| self.kafka.settings.elr && none_clean && self.is_acceptable(*last))
+        self.old
+            .last_known_leader
+            .filter(|last| self.kafka.settings.elr && none_clean && self.is_acceptable(*last))
     }
 
     fn update_last_known_leader(&mut self) {

@@ -1,5 +1,5 @@
-//! Produce requests: the leader appends a record and acknowledges it, either at once or when the in-sync followers have
-//! it.
+//! Produce requests: the leader appends a record and acknowledges it, either at once or when the
+//! in-sync followers have it.
 
 use kafka_protocol::ResponseError;
 
@@ -14,37 +14,85 @@ use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 const KEPT_RECORDS_MAX: usize = 4096;
 
 impl Kafka {
-    /// Executes the produce request of a connection. If the disk is blocked, this function is called again when it
-    /// recovers.
+    /// Executes the produce request of a connection. If the disk is blocked, this function is
+    /// called again when it recovers.
     pub(super) fn produce(&mut self, socket: Socket, id: BrokerId) {
-        let Some((call, ClusterRequest::Produce { partition, acks, record, preceding_records, timeout })) =
-            self.connections.get(&socket).and_then(|connection| connection.serving.clone())
+        let Some((
+            call,
+            ClusterRequest::Produce {
+                partition,
+                acks,
+                record,
+                preceding_records,
+                timeout,
+            },
+        )) = self
+            .connections
+            .get(&socket)
+            .and_then(|connection| connection.serving.clone())
         else {
             return;
         };
-        let leads = self.index_at_broker(id, partition).filter(|index| self.leads(*index, id));
+        let leads = self
+            .index_at_broker(id, partition)
+            .filter(|index| self.leads(*index, id));
         let Some(index) = leads else {
-            return self.answer(socket, Answer::Error(self.not_leader_error(id, partition)), timing::PING_WORK);
+            return self.answer(
+                socket,
+                Answer::Error(self.not_leader_error(id, partition)),
+                timing::PING_WORK,
+            );
         };
-        if self.brokers.get(&id).is_some_and(|broker| broker.disk == DiskState::Blocked) {
+        if self
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.disk == DiskState::Blocked)
+        {
             return self.wait_for_disk(socket, id);
         }
         self.append_writes_until_now(index);
-        if acks == Acks::All && !self.partition(index).is_some_and(|partition| self.accepts_acks_all(partition, id)) {
-            return self.answer(socket, Answer::Error(ResponseError::NotEnoughReplicas), timing::PING_WORK);
+        if acks == Acks::All
+            && !self
+                .partition(index)
+                .is_some_and(|partition| self.accepts_acks_all(partition, id))
+        {
+            return self.answer(
+                socket,
+                Answer::Error(ResponseError::NotEnoughReplicas),
+                timing::PING_WORK,
+            );
         }
-        let Some((offset, leader_epoch)) = self.append_records(index, id, record, preceding_records) else { return };
+        let Some((offset, leader_epoch)) =
+            self.append_records(index, id, record, preceding_records)
+        else {
+            return;
+        };
         match acks {
             Acks::Leader => {
                 self.add_unreplicated(index, id, u64::from(preceding_records).saturating_add(1));
                 let offset = Offset(offset);
-                self.answer(socket, Answer::Produced { offset, leader_epoch }, timing::LOCAL_WORK);
+                self.answer(
+                    socket,
+                    Answer::Produced {
+                        offset,
+                        leader_epoch,
+                    },
+                    timing::LOCAL_WORK,
+                );
             }
             Acks::All => {
                 if let Some(leading) = self.leader_state_mut(index, id) {
-                    leading.delayed_produces.push(DelayedProduce { socket, call, offset });
+                    leading.delayed_produces.push(DelayedProduce {
+                        socket,
+                        call,
+                        offset,
+                    });
                 }
-                self.schedule_broker_task(self.now.plus(timeout), id, BrokerTask::ExpireProduce(index, call));
+                self.schedule_broker_task(
+                    self.now.plus(timeout),
+                    id,
+                    BrokerTask::ExpireProduce(index, call),
+                );
             }
         }
         self.schedule_replication(index, id);
@@ -70,63 +118,121 @@ impl Kafka {
         Some((offset, epoch))
     }
 
-    /// Returns the error for a partition that the broker does not lead. It depends on whether the broker's own metadata
-    /// contains the partition.
+    /// Returns the error for a partition that the broker does not lead. It depends on whether the
+    /// broker's own metadata contains the partition.
     pub(super) fn not_leader_error(&self, id: BrokerId, partition: PartitionId) -> ResponseError {
-        let known = match self.brokers.get(&id).and_then(|broker| broker.stale_view.as_ref()) {
+        let known = match self
+            .brokers
+            .get(&id)
+            .and_then(|broker| broker.stale_view.as_ref())
+        {
             Some(view) => view.partitions.contains_key(&partition),
             None => self.catalogue.partitions.contains_key(&partition),
         };
-        if known { ResponseError::NotLeaderOrFollower } else { ResponseError::UnknownTopicOrPartition }
+        if known {
+            ResponseError::NotLeaderOrFollower
+        } else {
+            ResponseError::UnknownTopicOrPartition
+        }
     }
 
     pub(super) fn leads(&self, index: PartitionIndex, id: BrokerId) -> bool {
-        let replica = self.partition(index).and_then(|partition| partition.replica(id));
+        let replica = self
+            .partition(index)
+            .and_then(|partition| partition.replica(id));
         replica.is_some_and(|replica| replica.leader_state.is_some())
     }
 
     /// Answers a produce request that has timed out. The record stays in the log.
     pub(super) fn expire_produce(&mut self, id: BrokerId, index: PartitionIndex, call: CallId) {
-        let Some(leading) = self.leader_state_mut(index, id) else { return };
-        let Some(at) = leading.delayed_produces.iter().position(|waiting| waiting.call == call) else { return };
+        let Some(leading) = self.leader_state_mut(index, id) else {
+            return;
+        };
+        let Some(at) = leading
+            .delayed_produces
+            .iter()
+            .position(|waiting| waiting.call == call)
+        else {
+            return;
+        };
         let waiting = leading.delayed_produces.remove(at);
-        self.answer(waiting.socket, Answer::Error(ResponseError::RequestTimedOut), timing::PING_WORK);
+        self.answer(
+            waiting.socket,
+            Answer::Error(ResponseError::RequestTimedOut),
+            timing::PING_WORK,
+        );
     }
 
-    /// Advances the leader's high watermark to what all ISR members have, and acknowledges the records below it.
+    /// Advances the leader's high watermark to what all ISR members have, and acknowledges the
+    /// records below it.
     pub(super) fn advance_high_watermark(&mut self, index: PartitionIndex, id: BrokerId) {
         // KAFKA-15583: nothing is committed while the ISR is too small.
-        let partition = self.partition(index).filter(|partition| self.accepts_acks_all(partition, id));
-        let Some(common) = partition.and_then(|partition| self.committable_end(partition, id)) else { return };
-        let Some(partition) = self.partition_mut(index) else { return };
+        let partition = self
+            .partition(index)
+            .filter(|partition| self.accepts_acks_all(partition, id));
+        let Some(common) = partition.and_then(|partition| self.committable_end(partition, id))
+        else {
+            return;
+        };
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
         partition.advance_high_watermark(id, common);
-        let Some(replica) = partition.replica_mut(id) else { return };
-        let Some(leading) = replica.leader_state.as_mut() else { return };
+        let Some(replica) = partition.replica_mut(id) else {
+            return;
+        };
+        let Some(leading) = replica.leader_state.as_mut() else {
+            return;
+        };
         if leading.delayed_produces.is_empty() {
             return;
         }
         let leader_epoch = leading.epoch;
-        let (done, left) =
-            std::mem::take(&mut leading.delayed_produces).into_iter().partition(|produce| produce.offset < common);
+        let (done, left) = std::mem::take(&mut leading.delayed_produces)
+            .into_iter()
+            .partition(|produce| produce.offset < common);
         leading.delayed_produces = left;
         let done: Vec<DelayedProduce> = done;
-        let Some(newest) = done.iter().map(|waiting| waiting.offset.saturating_add(1)).max() else { return };
+        let Some(newest) = done
+            .iter()
+            .map(|waiting| waiting.offset.saturating_add(1))
+            .max()
+        else {
+            return;
+        };
         let log = replica.log.clone();
         self.note_acknowledged(index, &log, newest);
         for waiting in done {
             let offset = Offset(waiting.offset);
-            self.answer(waiting.socket, Answer::Produced { offset, leader_epoch }, timing::PING_WORK);
+            self.answer(
+                waiting.socket,
+                Answer::Produced {
+                    offset,
+                    leader_epoch,
+                },
+                timing::PING_WORK,
+            );
         }
     }
 
-    /// Updates the log that was acknowledged with `acks=all`. If an earlier leader had acknowledged other records at
-    /// these offsets, they are lost.
+    /// Updates the log that was acknowledged with `acks=all`. If an earlier leader had acknowledged
+    /// other records at these offsets, they are lost.
     pub(super) fn note_acknowledged(&mut self, index: PartitionIndex, log: &Log, newest: u64) {
         let now = self.now;
-        let Some(partition) = self.partition_mut(index) else { return };
-        let (common, acked) = (partition.acknowledged_log.common_records(log), partition.acknowledged_log.end());
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
+        let (common, acked) = (
+            partition.acknowledged_log.common_records(log),
+            partition.acknowledged_log.end(),
+        );
         if common < acked.min(newest) {
-            let lost = LostRange { partition: partition.id, from: common, to: acked, at: now };
+            let lost = LostRange {
+                partition: partition.id,
+                from: common,
+                to: acked,
+                at: now,
+            };
             partition.acknowledged_log.copy_prefix(log, newest);
             self.lost_ranges.push(lost);
         } else if acked < newest {

@@ -1,4 +1,5 @@
-//! The messages between clients and the simulated cluster: connections, requests, answers and events.
+//! The messages between clients and the simulated cluster: connections, requests, answers and
+//! events.
 //!
 //! They are values, not bytes. Other tests check the wire format against real Kafka.
 
@@ -15,20 +16,21 @@ pub use tanist_core::kafka::{
 };
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{
-    BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
+    BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, NodeId, Offset, PartitionId,
+    TopicId,
 };
 use tanist_model::observation::LogEnd;
 use tanist_model::time::Timestamp;
 
-/// The sender of a request. Each Tanist node has its own listener on the brokers; all others share the clients'
-/// listener.
+/// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
+/// the clients' listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Client {
     Node(NodeId),
     Application(u32),
     Operator(u32),
-    /// A client that only reads. It draws its own random numbers, so that adding one does not change the rest of the
-    /// run.
+    /// A client that only reads. It draws its own random numbers, so that adding one does not
+    /// change the rest of the run.
     Consumer(u32),
 }
 
@@ -38,8 +40,9 @@ pub enum Endpoint {
     Controller(ControllerId),
 }
 
-/// Identifies one of several connections between a client and a server. Kafka processes the requests of a connection
-/// one at a time and in order. A client that must not wait behind a slow request uses another `index`.
+/// Identifies one of several connections between a client and a server. Kafka processes the
+/// requests of a connection one at a time and in order. A client that must not wait behind a slow
+/// request uses another `index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId {
     pub client: Client,
@@ -47,8 +50,8 @@ pub struct ConnectionId {
     pub index: u8,
 }
 
-/// Identifies a connect or a request, so that the client can match the events that follow. It is never
-/// reused.
+/// Identifies a connect or a request, so that the client can match the events that follow. It is
+/// never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u64);
 
@@ -81,24 +84,25 @@ pub enum ReplicaAssignment {
     Explicit(Vec<Vec<BrokerId>>),
 }
 
-/// Any request to the simulated cluster. As in Kafka, not every server accepts each of them: a controller closes the
-/// connection on `Produce`, and a standby controller answers `NotController`.
+/// Any request to the simulated cluster. As in Kafka, not every server accepts each of them: a
+/// controller closes the connection on `Produce`, and a standby controller answers `NotController`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClusterRequest {
     /// A request of the production code, or the same request from another tool.
     Shared(Request),
     ApiVersions,
     DescribeQuorum,
-    /// `ListOffsets` with replica ID -2: the log end offsets of the broker's own replicas. An empty list asks for all
-    /// of them. Also returns the high watermarks of the partitions that the broker leads, as replica ID -1 does.
+    /// `ListOffsets` with replica ID -2: the log end offsets of the broker's own replicas. An empty
+    /// list asks for all of them. Also returns the high watermarks of the partitions that the
+    /// broker leads, as replica ID -1 does.
     ListOffsets(Vec<PartitionId>),
     DescribeLogDirs,
     /// The throttles of the broker and of all topics, and `min.insync.replicas`.
     DescribeConfigs,
     CreateTopic(NewTopic),
     DeleteTopic(TopicId),
-    /// `BrokerHeartbeat` with `WantFence`, sent in a broker's name to a controller. Fails if `epoch` is not the
-    /// broker's current epoch. Only the lab sends it to real Kafka.
+    /// `BrokerHeartbeat` with `WantFence`, sent in a broker's name to a controller. Fails if
+    /// `epoch` is not the broker's current epoch. Only the lab sends it to real Kafka.
     FenceBroker {
         broker: BrokerId,
         epoch: BrokerEpoch,
@@ -108,8 +112,8 @@ pub enum ClusterRequest {
         topic: TopicId,
         min_isr: u16,
     },
-    /// `IncrementalAlterConfigs` for `leader.replication.throttled.rate` and `follower.replication.throttled.rate`. A
-    /// broker accepts only changes to its own settings.
+    /// `IncrementalAlterConfigs` for `leader.replication.throttled.rate` and
+    /// `follower.replication.throttled.rate`. A broker accepts only changes to its own settings.
     SetThrottleRates {
         broker: BrokerId,
         rates: ThrottleRates,
@@ -214,12 +218,14 @@ pub struct Delivery {
     /// When the event arrives at the client. This may be later than now.
     pub at: Timestamp,
     pub connection: ConnectionId,
-    /// The call that the event belongs to. For a closed connection, this is the call that opened it.
+    /// The call that the event belongs to. For a closed connection, this is the call that opened
+    /// it.
     pub call: CallId,
     pub event: ClientEvent,
 }
 
-/// What a client receives. If nothing arrives, the client has to time out and close the connection itself.
+/// What a client receives. If nothing arrives, the client has to time out and close the connection
+/// itself.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClientEvent {
     Opened,
@@ -227,7 +233,8 @@ pub enum ClientEvent {
     Refused,
     Answered {
         answer: Box<Answer>,
-        /// Set if a quota was exceeded. The server reads nothing more from this connection for this time.
+        /// Set if a quota was exceeded. The server reads nothing more from this connection for this
+        /// time.
         throttle_time: Option<Duration>,
     },
     /// The server closed the connection (FIN or RST). Open requests on it will get no answer.
@@ -237,7 +244,11 @@ pub enum ClientEvent {
 impl ConnectionId {
     /// Returns the client's first connection to a server.
     pub fn new(from: Client, to: Endpoint) -> Self {
-        Self { client: from, endpoint: to, index: 0 }
+        Self {
+            client: from,
+            endpoint: to,
+            index: 0,
+        }
     }
 }
 

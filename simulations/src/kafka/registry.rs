@@ -7,8 +7,8 @@ use super::events::BrokerTask;
 use super::partition_change::{PartitionChange, PartitionState};
 use super::spec::Version;
 use super::state::{
-    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, FenceState, IncarnationId,
-    PartitionIndex, Shutdown,
+    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, FenceState,
+    IncarnationId, PartitionIndex, Shutdown,
 };
 use super::timing;
 use tanist_model::ids::{BrokerEpoch, BrokerId};
@@ -24,12 +24,20 @@ pub(super) enum IsrRemoval {
 
 impl Kafka {
     pub(super) fn existing_partitions(&self) -> Vec<PartitionIndex> {
-        let there = |(at, partition): (usize, &super::state::Partition)| partition.exists.then_some(PartitionIndex(at));
-        self.partitions.iter().enumerate().filter_map(there).collect()
+        let there = |(at, partition): (usize, &super::state::Partition)| {
+            partition.exists.then_some(PartitionIndex(at))
+        };
+        self.partitions
+            .iter()
+            .enumerate()
+            .filter_map(there)
+            .collect()
     }
 
     pub(super) fn register(&mut self, id: BrokerId, attempt: u32) {
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         if broker.disk == DiskState::Blocked {
             // A broker with a blocked disk hangs while it reads its logs.
             let again = self.now.plus(timing::NO_OP_INTERVAL);
@@ -38,16 +46,29 @@ impl Kafka {
         if broker.phase != BrokerPhase::Starting {
             return;
         }
-        let (incarnation, unclean) = (broker.incarnation, broker.last_shutdown == Shutdown::Unclean);
+        let (incarnation, unclean) = (
+            broker.incarnation,
+            broker.last_shutdown == Shutdown::Unclean,
+        );
         let connected = self.link_to_active_controller(id) == Connectivity::Open;
-        if !connected || self.working_controller().is_none() || self.has_duplicate_session(id, incarnation) {
+        if !connected
+            || self.working_controller().is_none()
+            || self.has_duplicate_session(id, incarnation)
+        {
             let again = self.now.plus(self.register_backoff(attempt));
-            return self.schedule_broker_task(again, id, BrokerTask::Register(attempt.saturating_add(1)));
+            return self.schedule_broker_task(
+                again,
+                id,
+                BrokerTask::Register(attempt.saturating_add(1)),
+            );
         }
         let removes_from_elr = self.version != Version::V3_9 && self.settings.elr;
-        // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
-        let unfenced =
-            self.registrations.get(&id).is_some_and(|registration| registration.fence == FenceState::Unfenced);
+        // Registration fences the broker. If its old registration was not fenced yet, this removes
+        // it from every ISR.
+        let unfenced = self
+            .registrations
+            .get(&id)
+            .is_some_and(|registration| registration.fence == FenceState::Unfenced);
         let changes = match (unclean && removes_from_elr, unfenced) {
             (true, _) => self.changes_without(id, IsrRemoval::UncleanShutdown),
             (false, true) => self.changes_without(id, IsrRemoval::Fenced),
@@ -77,32 +98,42 @@ impl Kafka {
     fn register_backoff(&self, attempt: u32) -> Duration {
         match self.version {
             Version::V3_9 => {
-                let backoff = timing::REGISTER_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt));
+                let backoff =
+                    timing::REGISTER_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt));
                 backoff.min(self.settings.session_timeout)
             }
-            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => self.settings.heartbeat_interval,
+            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => {
+                self.settings.heartbeat_interval
+            }
         }
     }
 
     /// Returns whether the controller still has a session of an earlier process of this broker
     /// (`DUPLICATE_BROKER_REGISTRATION`). In 3.9, a fenced broker has no session.
     fn has_duplicate_session(&self, id: BrokerId, incarnation: IncarnationId) -> bool {
-        let Some(registration) =
-            self.registrations.get(&id).filter(|registration| registration.incarnation != incarnation)
+        let Some(registration) = self
+            .registrations
+            .get(&id)
+            .filter(|registration| registration.incarnation != incarnation)
         else {
             return false;
         };
-        let active = self.now < registration.last_heartbeat.plus(self.settings.session_timeout);
+        let active = self.now
+            < registration
+                .last_heartbeat
+                .plus(self.settings.session_timeout);
         match self.version {
             Version::V3_9 => active && registration.fence == FenceState::Unfenced,
             Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => active,
         }
     }
 
-    /// Ends the startup of a broker that has read the metadata log. It now knows which partitions it hosts, and opens
-    /// its listeners.
+    /// Ends the startup of a broker that has read the metadata log. It now knows which partitions
+    /// it hosts, and opens its listeners.
     pub(super) fn finish_startup(&mut self, id: BrokerId) {
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         if broker.reading_metadata_since.is_none() {
             let again = self.now.plus(timing::NO_OP_INTERVAL);
             return self.schedule_broker_task(again, id, BrokerTask::FinishStartup);
@@ -112,7 +143,9 @@ impl Kafka {
         broker.last_shutdown = Shutdown::Unclean;
         self.drop_stale_view(id);
         for index in self.hosted(id) {
-            let kept = self.existing_partition(index).is_some_and(|partition| partition.state.replicas.contains(&id));
+            let kept = self
+                .existing_partition(index)
+                .is_some_and(|partition| partition.state.replicas.contains(&id));
             if !kept {
                 // Kafka renames the directory to `-stray` and does not read it again.
                 self.drop_replica(index, id);
@@ -120,7 +153,10 @@ impl Kafka {
         }
         let mut own = Vec::new();
         for index in self.existing_partitions() {
-            let Some(state) = self.partition(index).map(|partition| std::sync::Arc::clone(&partition.state)) else {
+            let Some(state) = self
+                .partition(index)
+                .map(|partition| std::sync::Arc::clone(&partition.state))
+            else {
                 continue;
             };
             if state.replicas.contains(&id) {
@@ -136,8 +172,13 @@ impl Kafka {
 
     pub(super) fn send_heartbeat(&mut self, id: BrokerId) {
         let interval = self.settings.heartbeat_interval;
-        let (controller_works, link) = (self.working_controller().is_some(), self.link_to_active_controller(id));
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let (controller_works, link) = (
+            self.working_controller().is_some(),
+            self.link_to_active_controller(id),
+        );
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
         if broker.phase != BrokerPhase::Serving {
             return;
         }
@@ -156,10 +197,14 @@ impl Kafka {
     fn receive_heartbeat(&mut self, id: BrokerId) {
         let now = self.now;
         let epoch = self.brokers.get(&id).and_then(|broker| broker.epoch);
-        let read_to = self.metadata_position(id).map_or(0, |position| position.log_end.0);
+        let read_to = self
+            .metadata_position(id)
+            .map_or(0, |position| position.log_end.0);
         // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
-        let Some(registration) =
-            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        let Some(registration) = self
+            .registrations
+            .get_mut(&id)
+            .filter(|registration| Some(registration.epoch) == epoch)
         else {
             return;
         };
@@ -181,7 +226,10 @@ impl Kafka {
         }
         let mut changes = Vec::new();
         for index in self.existing_partitions() {
-            let Some(partition) = self.partition(index).filter(|partition| partition.state.leader.is_none()) else {
+            let Some(partition) = self
+                .partition(index)
+                .filter(|partition| partition.state.leader.is_none())
+            else {
                 continue;
             };
             let change = PartitionChange::new(self, partition).electing(self.automatic_election());
@@ -195,7 +243,9 @@ impl Kafka {
     /// Fences a broker and returns the number of changed partitions.
     pub(super) fn fence(&mut self, id: BrokerId) -> usize {
         self.save_stale_views();
-        let Some(registration) = self.registrations.get_mut(&id) else { return 0 };
+        let Some(registration) = self.registrations.get_mut(&id) else {
+            return 0;
+        };
         registration.fence = FenceState::Fenced;
         let changes = self.changes_without(id, IsrRemoval::Fenced);
         let records = changes.len();
@@ -203,16 +253,23 @@ impl Kafka {
         records
     }
 
-    /// Executes a heartbeat with `WantFence`. Returns the number of changed partitions, or `None` if the epoch is
-    /// wrong.
+    /// Executes a heartbeat with `WantFence`. Returns the number of changed partitions, or `None`
+    /// if the epoch is wrong.
     ///
     /// As in 4.x, this heartbeat renews the session, so a restarted broker has to wait for its end.
     pub(super) fn fence_by_heartbeat(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Option<usize> {
         self.save_stale_views();
         let now = self.now;
-        let registration = self.registrations.get_mut(&id).filter(|registration| registration.epoch == epoch)?;
+        let registration = self
+            .registrations
+            .get_mut(&id)
+            .filter(|registration| registration.epoch == epoch)?;
         registration.last_heartbeat = now;
-        Some(if registration.fence == FenceState::Fenced { 0 } else { self.fence(id) })
+        Some(if registration.fence == FenceState::Fenced {
+            0
+        } else {
+            self.fence(id)
+        })
     }
 
     pub(super) fn unregister(&mut self, id: BrokerId) -> Option<usize> {
@@ -225,12 +282,18 @@ impl Kafka {
         Some(records)
     }
 
-    /// Returns the new state of every partition whose ISR contains the broker. Except after fencing, this includes
-    /// partitions whose ELR contains it.
-    pub(super) fn changes_without(&self, id: BrokerId, reason: IsrRemoval) -> Vec<(PartitionIndex, PartitionState)> {
+    /// Returns the new state of every partition whose ISR contains the broker. Except after
+    /// fencing, this includes partitions whose ELR contains it.
+    pub(super) fn changes_without(
+        &self,
+        id: BrokerId,
+        reason: IsrRemoval,
+    ) -> Vec<(PartitionIndex, PartitionState)> {
         let mut changes = Vec::new();
         for index in self.existing_partitions() {
-            let Some(partition) = self.partition(index) else { continue };
+            let Some(partition) = self.partition(index) else {
+                continue;
+            };
             let state = &partition.state;
             let eligible = reason != IsrRemoval::Fenced && state.elr.contains(&id);
             if !state.isr.contains(&id) && !eligible {
@@ -238,8 +301,8 @@ impl Kafka {
             }
             let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             let change = match reason {
-                // An unregistered broker stays in the ELR if the ISR is below its minimum, and can lead when it
-                // returns.
+                // An unregistered broker stays in the ELR if the ISR is below its minimum, and can
+                // lead when it returns.
                 IsrRemoval::Fenced | IsrRemoval::Unregistered => change.without(id),
                 IsrRemoval::UncleanShutdown => change.after_unclean_shutdown_of(id),
             };
@@ -248,19 +311,23 @@ impl Kafka {
         changes
     }
 
-    /// Asks the controller whether a broker in controlled shutdown may exit. It may once all active brokers have read
-    /// that it no longer leads.
+    /// Asks the controller whether a broker in controlled shutdown may exit. It may once all active
+    /// brokers have read that it no longer leads.
     pub(super) fn request_shutdown(&mut self, id: BrokerId) {
         let again = self.now.plus(self.settings.heartbeat_interval);
-        let Some(broker) = self.brokers.get(&id) else { return };
+        let Some(broker) = self.brokers.get(&id) else {
+            return;
+        };
         let (link, epoch) = (self.link_to_active_controller(id), broker.epoch);
         if link != Connectivity::Open || self.working_controller().is_none() {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
         self.save_stale_views();
         let now = self.now;
-        let Some(registration) =
-            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        let Some(registration) = self
+            .registrations
+            .get_mut(&id)
+            .filter(|registration| Some(registration.epoch) == epoch)
         else {
             // An unregistered broker never gets permission.
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
@@ -269,15 +336,25 @@ impl Kafka {
         if registration.shutdown == ControlledShutdown::NotRequested {
             registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
             let fenced = registration.fence == FenceState::Fenced;
-            let changes = if fenced { Vec::new() } else { self.changes_without(id, IsrRemoval::Fenced) };
+            let changes = if fenced {
+                Vec::new()
+            } else {
+                self.changes_without(id, IsrRemoval::Fenced)
+            };
             self.append_changes(changes, 1);
             let end = self.metadata_log_end;
             if let Some(registration) = self.registrations.get_mut(&id) {
                 registration.shutdown = ControlledShutdown::RequestedAt(end);
             }
-            return self.schedule_broker_task(now.plus(timing::SHUTDOWN_RETRY), id, BrokerTask::RequestShutdown);
+            return self.schedule_broker_task(
+                now.plus(timing::SHUTDOWN_RETRY),
+                id,
+                BrokerTask::RequestShutdown,
+            );
         }
-        let ControlledShutdown::RequestedAt(end) = registration.shutdown else { return };
+        let ControlledShutdown::RequestedAt(end) = registration.shutdown else {
+            return;
+        };
         if self
             .registrations
             .values()

@@ -12,8 +12,8 @@ use super::fault::Listener;
 use super::partition_change::PartitionState;
 use super::protocol::{Acks, Answer};
 use super::state::{
-    Broker, BrokerPhase, Connectivity, DelayedProduce, DiskState, FetchState, LeaderState, LostRange, NetworkPath,
-    Partition, PartitionIndex, ProcessState, Replica,
+    Broker, BrokerPhase, Connectivity, DelayedProduce, DiskState, FetchState, LeaderState,
+    LostRange, NetworkPath, Partition, PartitionIndex, ProcessState, Replica,
 };
 use super::truth::WriteOutage;
 
@@ -23,18 +23,24 @@ use tanist_model::time::Timestamp;
 
 impl Broker {
     pub(super) fn is_serving(&self) -> bool {
-        self.process == ProcessState::Running && matches!(self.phase, BrokerPhase::Serving | BrokerPhase::ShuttingDown)
+        self.process == ProcessState::Running
+            && matches!(self.phase, BrokerPhase::Serving | BrokerPhase::ShuttingDown)
     }
 }
 
 impl Partition {
-    /// Returns the offset up to which all ISR members have the leader's log, or `None` if one of them does not fetch.
+    /// Returns the offset up to which all ISR members have the leader's log, or `None` if one of
+    /// them does not fetch.
     pub(super) fn in_sync_end(&self, leader: BrokerId) -> Option<u64> {
-        let leading = self.replica(leader).and_then(|replica| Some((replica, replica.leader_state.as_ref()?)));
+        let leading = self
+            .replica(leader)
+            .and_then(|replica| Some((replica, replica.leader_state.as_ref()?)));
         let (own, leading) = leading?;
         let mut common = own.log.end();
         for member in leading.isr.iter().filter(|member| **member != leader) {
-            let follower = self.replica(*member).filter(|follower| follower.is_caught_up_with(leader, own))?;
+            let follower = self
+                .replica(*member)
+                .filter(|follower| follower.is_caught_up_with(leader, own))?;
             common = common.min(follower.log.end());
         }
         Some(common)
@@ -42,9 +48,15 @@ impl Partition {
 
     /// Returns the leader's replica, if it leads in the epoch that the follower knows.
     pub(super) fn fetch_source(&self, follower: &Replica) -> Option<&Replica> {
-        let leader = follower.applied_state.leader.filter(|leader| *leader != follower.broker)?;
+        let leader = follower
+            .applied_state
+            .leader
+            .filter(|leader| *leader != follower.broker)?;
         let leads = |replica: &&Replica| {
-            replica.leader_state.as_ref().is_some_and(|leading| leading.epoch == follower.applied_state.leader_epoch)
+            replica
+                .leader_state
+                .as_ref()
+                .is_some_and(|leading| leading.epoch == follower.applied_state.leader_epoch)
         };
         self.replica(leader).filter(leads)
     }
@@ -61,15 +73,19 @@ impl Replica {
 }
 
 impl Kafka {
-    /// Returns the offset up to which the leader can commit, or `None` if it waits for a follower. Besides the ISR, it
-    /// waits for followers that it expects to join.
+    /// Returns the offset up to which the leader can commit, or `None` if it waits for a follower.
+    /// Besides the ISR, it waits for followers that it expects to join.
     pub(super) fn committable_end(&self, partition: &Partition, leader: BrokerId) -> Option<u64> {
         let common = partition.in_sync_end(leader)?;
-        self.high_watermark_held_until(partition, leader, self.now).is_none().then_some(common)
+        self.high_watermark_held_until(partition, leader, self.now)
+            .is_none()
+            .then_some(common)
     }
 
     pub(super) fn schedule_replication(&mut self, index: PartitionIndex, leader: BrokerId) {
-        let Some(leading) = self.leader_state_mut(index, leader) else { return };
+        let Some(leading) = self.leader_state_mut(index, leader) else {
+            return;
+        };
         if !std::mem::replace(&mut leading.replication_scheduled, true) {
             let at = self.random_time(timing::REPLICATE);
             self.schedule_broker_task(at, leader, BrokerTask::ReplicateRecords(index));
@@ -80,7 +96,10 @@ impl Kafka {
         self.append_writes_until_now(index);
         self.throttle_outside_isr(index, leader);
         if let Some(partition) = self.partition_mut(index) {
-            if let Some(leading) = partition.replica_mut(leader).and_then(|replica| replica.leader_state.as_mut()) {
+            if let Some(leading) = partition
+                .replica_mut(leader)
+                .and_then(|replica| replica.leader_state.as_mut())
+            {
                 leading.replication_scheduled = false;
             }
             partition.copy_to_followers(leader);
@@ -88,50 +107,76 @@ impl Kafka {
         self.advance_high_watermark(index, leader);
     }
 
-    /// Appends to the logs what clients, which write at a constant rate, have written since the last call. Call this
-    /// before every change that can start or stop these writes.
+    /// Appends to the logs what clients, which write at a constant rate, have written since the
+    /// last call. Call this before every change that can start or stop these writes.
     pub(super) fn append_writes_until_now(&mut self, index: PartitionIndex) {
         let now = self.now;
-        let Some(partition) = self.partition(index) else { return };
+        let Some(partition) = self.partition(index) else {
+            return;
+        };
         let (flow, span) = (partition.write_rate, now.since(partition.written_until));
         if flow == super::spec::WriteRate::default() || span.is_zero() {
             return;
         }
         let serving = self.writable_leader(partition);
-        let accepts_acks_all = serving.is_some_and(|(leader, all)| all || self.accepts_acks_all(partition, leader));
-        let Some(partition) = self.partition_mut(index) else { return };
+        let accepts_acks_all =
+            serving.is_some_and(|(leader, all)| all || self.accepts_acks_all(partition, leader));
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
         partition.written_until = now;
         let Some((leader, all)) = serving else { return };
-        let committed =
-            if all { whole_records(&mut partition.partial_records.0, flow.acks_all_per_s, span) } else { 0 };
-        let acknowledged_by_leader = whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
-        // A follower can have stopped after it had copied the record that waits. The clients' next one shows that it lags.
-        let log_end = |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
+        let committed = if all {
+            whole_records(&mut partition.partial_records.0, flow.acks_all_per_s, span)
+        } else {
+            0
+        };
+        let acknowledged_by_leader =
+            whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
+        // A follower can have stopped after it had copied the record that waits. The clients' next
+        // one shows that it lags.
+        let log_end =
+            |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
         let hides_a_lag = !all
             && partition.in_sync_end(leader).is_none()
-            && partition.state.isr.iter().all(|member| log_end(member) == log_end(&leader));
+            && partition
+                .state
+                .isr
+                .iter()
+                .all(|member| log_end(member) == log_end(&leader));
         if let Some(replica) = partition.replica_mut(leader) {
-            // Clients have sent one `acks=all` record, which the leader has written. From now on, a follower that does
-            // not fetch lags.
-            let adds_waiting_record =
-                !all && accepts_acks_all && 0 < flow.acks_all_per_s && (hides_a_lag || !replica.has_waiting_records());
+            // Clients have sent one `acks=all` record, which the leader has written. From now on, a
+            // follower that does not fetch lags.
+            let adds_waiting_record = !all
+                && accepts_acks_all
+                && 0 < flow.acks_all_per_s
+                && (hides_a_lag || !replica.has_waiting_records());
             replica.log.append(
-                committed.saturating_add(acknowledged_by_leader).saturating_add(u64::from(adds_waiting_record)),
+                committed
+                    .saturating_add(acknowledged_by_leader)
+                    .saturating_add(u64::from(adds_waiting_record)),
             );
         }
         if !all {
-            // The records with `acks=1`. The waiting `acks=all` record comes before them and is not acknowledged.
+            // The records with `acks=1`. The waiting `acks=all` record comes before them and is not
+            // acknowledged.
             self.add_unreplicated(index, leader, acknowledged_by_leader);
         }
         self.throttle_outside_isr(index, leader);
-        let Some(partition) = self.partition_mut(index) else { return };
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
         partition.copy_to_followers(leader);
         if all {
-            let Some(replica) = partition.replica_mut(leader) else { return };
+            let Some(replica) = partition.replica_mut(leader) else {
+                return;
+            };
             replica.high_watermark = replica.log.end();
             partition.forget_replicated(leader);
             if 0 < committed {
-                let Some(log) = partition.replica(leader).map(|replica| replica.log.clone()) else { return };
+                let Some(log) = partition.replica(leader).map(|replica| replica.log.clone()) else {
+                    return;
+                };
                 self.note_acknowledged(index, &log, log.end());
             }
         }
@@ -141,12 +186,23 @@ impl Kafka {
     /// `append_writes_until_now` has not added to the log yet.
     pub(super) fn acknowledged_by_now(&self, partition: &Partition) -> u64 {
         let known = partition.acknowledged_log.end();
-        let Some((leader, true)) = self.writable_leader(partition) else { return known };
+        let Some((leader, true)) = self.writable_leader(partition) else {
+            return known;
+        };
         let mut carried = partition.partial_records.0;
-        let flowed =
-            whole_records(&mut carried, partition.write_rate.acks_all_per_s, self.now.since(partition.written_until));
-        let log_end = partition.replica(leader).map_or(0, |replica| replica.log.end());
-        if flowed == 0 { known } else { known.max(log_end.saturating_add(flowed)) }
+        let flowed = whole_records(
+            &mut carried,
+            partition.write_rate.acks_all_per_s,
+            self.now.since(partition.written_until),
+        );
+        let log_end = partition
+            .replica(leader)
+            .map_or(0, |replica| replica.log.end());
+        if flowed == 0 {
+            known
+        } else {
+            known.max(log_end.saturating_add(flowed))
+        }
     }
 
     /// Returns the leader if it accepts records from clients, and whether it accepts `acks=all`.
@@ -154,16 +210,32 @@ impl Kafka {
         self.writable_leader_via(Listener::Clients, partition)
     }
 
-    pub(super) fn writable_leader_via(&self, listener: Listener, partition: &Partition) -> Option<(BrokerId, bool)> {
+    pub(super) fn writable_leader_via(
+        &self,
+        listener: Listener,
+        partition: &Partition,
+    ) -> Option<(BrokerId, bool)> {
         let leader = self.working_leader(listener, partition)?;
-        Some((leader, self.accepts_acks_all(partition, leader) && self.committable_end(partition, leader).is_some()))
+        Some((
+            leader,
+            self.accepts_acks_all(partition, leader)
+                && self.committable_end(partition, leader).is_some(),
+        ))
     }
 
-    /// Returns which writes would fail at the given time if no other event happens before, or `None` if all would
-    /// succeed.
+    /// Returns which writes would fail at the given time if no other event happens before, or
+    /// `None` if all would succeed.
     pub(super) fn write_outage(&self, partition: &Partition, at: Timestamp) -> Option<WriteOutage> {
-        let outage = |weakest, until| Some(WriteOutage { partition: partition.id, weakest_acks: weakest, until });
-        let Some(leader) = self.working_leader(Listener::Clients, partition) else { return outage(Acks::Leader, None) };
+        let outage = |weakest, until| {
+            Some(WriteOutage {
+                partition: partition.id,
+                weakest_acks: weakest,
+                until,
+            })
+        };
+        let Some(leader) = self.working_leader(Listener::Clients, partition) else {
+            return outage(Acks::Leader, None);
+        };
         if !self.accepts_acks_all(partition, leader) || partition.in_sync_end(leader).is_none() {
             return outage(Acks::All, None);
         }
@@ -180,20 +252,35 @@ impl Kafka {
         let works = |broker: &&Broker| broker.is_serving() && broker.disk != DiskState::Blocked;
         self.brokers.get(&leader).filter(works)?;
         let replica = partition.replica(leader)?;
-        replica.leader_state.as_ref().filter(|leading| leading.epoch == partition.state.leader_epoch)?;
+        replica
+            .leader_state
+            .as_ref()
+            .filter(|leading| leading.epoch == partition.state.leader_epoch)?;
         Some(leader).filter(|_| link == Connectivity::Open)
     }
 
     /// Returns whether the ISR that the leader knows is large enough.
     pub(super) fn accepts_acks_all(&self, partition: &Partition, leader: BrokerId) -> bool {
-        let Some(replica) = partition.replica(leader) else { return false };
+        let Some(replica) = partition.replica(leader) else {
+            return false;
+        };
         let needed = replica.applied_state.min_isr(self.min_isr(partition));
-        replica.leader_state.as_ref().is_some_and(|leading| needed <= leading.isr.len())
+        replica
+            .leader_state
+            .as_ref()
+            .is_some_and(|leading| needed <= leading.isr.len())
     }
 
-    pub(super) fn apply_partition_state(&mut self, index: PartitionIndex, id: BrokerId, state: &Arc<PartitionState>) {
+    pub(super) fn apply_partition_state(
+        &mut self,
+        index: PartitionIndex,
+        id: BrokerId,
+        state: &Arc<PartitionState>,
+    ) {
         self.append_writes_until_now(index);
-        let hosts = self.partition(index).is_some_and(|partition| partition.replica(id).is_some());
+        let hosts = self
+            .partition(index)
+            .is_some_and(|partition| partition.replica(id).is_some());
         if !state.replicas.contains(&id) {
             if hosts {
                 self.drop_replica(index, id);
@@ -207,22 +294,44 @@ impl Kafka {
             return self.become_leader(index, id, state);
         }
         let now = self.now;
-        let Some(replica) = self.replica_mut(index, id) else { return };
-        if replica.applied_state.leader_epoch != state.leader_epoch || replica.leader_state.is_some() {
+        let Some(replica) = self.replica_mut(index, id) else {
+            return;
+        };
+        if replica.applied_state.leader_epoch != state.leader_epoch
+            || replica.leader_state.is_some()
+        {
             replica.stop_fetching(now);
         }
         replica.applied_state = Arc::clone(state);
-        let waiting = replica.leader_state.take().map(|leading| leading.delayed_produces).unwrap_or_default();
+        let waiting = replica
+            .leader_state
+            .take()
+            .map(|leading| leading.delayed_produces)
+            .unwrap_or_default();
         self.reject_produces(waiting);
     }
 
-    /// Makes a broker the leader, or updates the ISR that it knows if it already leads in this epoch.
-    pub(super) fn become_leader(&mut self, index: PartitionIndex, id: BrokerId, state: &Arc<PartitionState>) {
+    /// Makes a broker the leader, or updates the ISR that it knows if it already leads in this
+    /// epoch.
+    pub(super) fn become_leader(
+        &mut self,
+        index: PartitionIndex,
+        id: BrokerId,
+        state: &Arc<PartitionState>,
+    ) {
         let now = self.now;
-        let Some(partition) = self.partition_mut(index) else { return };
-        let Some(replica) = partition.replica_mut(id) else { return };
+        let Some(partition) = self.partition_mut(index) else {
+            return;
+        };
+        let Some(replica) = partition.replica_mut(id) else {
+            return;
+        };
         replica.applied_state = Arc::clone(state);
-        match replica.leader_state.as_mut().filter(|leading| leading.epoch == state.leader_epoch) {
+        match replica
+            .leader_state
+            .as_mut()
+            .filter(|leading| leading.epoch == state.leader_epoch)
+        {
             Some(leading) => leading.update_isr(state),
             None => {
                 let before = replica.leader_state.take();
@@ -233,27 +342,46 @@ impl Kafka {
                 let log = replica.log.clone();
                 // The lag of each follower is measured anew (`Partition.resetReplicaState`).
                 let since = |id: BrokerId| state.isr.contains(&id).then_some(now);
-                partition.replicas.iter_mut().for_each(|replica| replica.caught_up_at = since(replica.broker));
+                partition
+                    .replicas
+                    .iter_mut()
+                    .for_each(|replica| replica.caught_up_at = since(replica.broker));
                 let common = partition.acknowledged_log.common_records(&log);
                 let (acked, id) = (partition.acknowledged_log.end(), partition.id);
                 if common < acked && partition.state.leader_epoch == epoch {
                     partition.acknowledged_log = partition.acknowledged_log.truncated(common);
-                    self.lost_ranges.push(LostRange { partition: id, from: common, to: acked, at: now });
+                    self.lost_ranges.push(LostRange {
+                        partition: id,
+                        from: common,
+                        to: acked,
+                        at: now,
+                    });
                 }
                 self.count_lost_unreplicated(index, epoch, &log);
-                self.reject_produces(before.map(|before| before.delayed_produces).unwrap_or_default());
+                self.reject_produces(
+                    before
+                        .map(|before| before.delayed_produces)
+                        .unwrap_or_default(),
+                );
             }
         }
         self.advance_high_watermark(index, id);
         self.check_isr_expansion(index, id);
     }
 
-    /// Followers outside the ISR may have caught up before the leader heard that they had left it. Their next fetch
-    /// shows this.
+    /// Followers outside the ISR may have caught up before the leader heard that they had left it.
+    /// Their next fetch shows this.
     fn check_isr_expansion(&mut self, index: PartitionIndex, leader: BrokerId) {
-        let Some(partition) = self.partition(index) else { return };
-        let Some(own) = partition.replica(leader) else { return };
-        let mut caught_up = partition.replicas.iter().filter(|replica| replica.is_caught_up_with(leader, own));
+        let Some(partition) = self.partition(index) else {
+            return;
+        };
+        let Some(own) = partition.replica(leader) else {
+            return;
+        };
+        let mut caught_up = partition
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_caught_up_with(leader, own));
         if caught_up.any(|replica| !partition.has_in_isr(leader, replica.broker)) {
             self.request_isr_change(index, leader);
         }
@@ -264,20 +392,39 @@ impl Kafka {
             broker.hosted.remove(&index);
             broker.pending_isr_changes.remove(&index);
         }
-        let Some(partition) = self.partitions.get_mut(index.0) else { return };
-        let Some(at) = partition.replicas.iter().position(|replica| replica.broker == id) else { return };
+        let Some(partition) = self.partitions.get_mut(index.0) else {
+            return;
+        };
+        let Some(at) = partition
+            .replicas
+            .iter()
+            .position(|replica| replica.broker == id)
+        else {
+            return;
+        };
         let replica = partition.replicas.remove(at);
-        self.reject_produces(replica.leader_state.map(|leading| leading.delayed_produces).unwrap_or_default());
+        self.reject_produces(
+            replica
+                .leader_state
+                .map(|leading| leading.delayed_produces)
+                .unwrap_or_default(),
+        );
     }
 
     fn reject_produces(&mut self, waiting: Vec<DelayedProduce>) {
         for waiting in waiting {
-            self.answer(waiting.socket, Answer::Error(ResponseError::NotLeaderOrFollower), timing::PING_WORK);
+            self.answer(
+                waiting.socket,
+                Answer::Error(ResponseError::NotLeaderOrFollower),
+                timing::PING_WORK,
+            );
         }
     }
 
     pub(super) fn append_all_writes_until_now(&mut self, indexes: &[PartitionIndex]) {
-        indexes.iter().for_each(|index| self.append_writes_until_now(*index));
+        indexes
+            .iter()
+            .for_each(|index| self.append_writes_until_now(*index));
     }
 }
 
@@ -303,8 +450,9 @@ impl LeaderState {
 }
 
 impl Replica {
-    /// Returns whether this leader has written records that not all ISR members have. The records of earlier leaders do
-    /// not count, because a new leader learns only from the first fetches how many of them are replicated.
+    /// Returns whether this leader has written records that not all ISR members have. The records
+    /// of earlier leaders do not count, because a new leader learns only from the first fetches how
+    /// many of them are replicated.
     fn has_waiting_records(&self) -> bool {
         let end = self.log.end();
         let epoch = self.leader_state.as_ref().map(|leading| leading.epoch);
@@ -322,8 +470,15 @@ impl Replica {
 impl Partition {
     /// Copies the leader's new records to the followers that have caught up.
     fn copy_to_followers(&mut self, leader: BrokerId) {
-        let Some(at) = self.replicas.iter().position(|replica| replica.broker == leader) else { return };
-        // Take the leader out of the list, so that its log can be read while the others are changed.
+        let Some(at) = self
+            .replicas
+            .iter()
+            .position(|replica| replica.broker == leader)
+        else {
+            return;
+        };
+        // Take the leader out of the list, so that its log can be read while the others are
+        // changed.
         let own = self.replicas.swap_remove(at);
         for follower in &mut self.replicas {
             if follower.is_caught_up_with(leader, &own) {
@@ -338,7 +493,9 @@ impl Partition {
 /// Returns the number of whole records in a time span, and keeps the fraction in `carried`.
 pub(super) fn whole_records(carried: &mut u64, per_s: u32, span: Duration) -> u64 {
     let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
-    let all = u64::from(per_s).saturating_mul(micros).saturating_add(*carried);
+    let all = u64::from(per_s)
+        .saturating_mul(micros)
+        .saturating_add(*carried);
     *carried = all % timing::MICROS_PER_S;
     all / timing::MICROS_PER_S
 }

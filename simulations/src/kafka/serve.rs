@@ -1,4 +1,5 @@
-//! Answers requests at brokers and controllers. Brokers answer from their own metadata, which may be outdated.
+//! Answers requests at brokers and controllers. Brokers answer from their own metadata, which may
+//! be outdated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,26 +19,42 @@ use tanist_model::topology::BrokerState;
 impl Kafka {
     pub(super) fn process(&self, endpoint: Endpoint) -> ProcessState {
         match endpoint {
-            Endpoint::Broker(id) => self.brokers.get(&id).map_or(ProcessState::Dead, |broker| broker.process),
-            Endpoint::Controller(id) => {
-                self.controllers.get(&id).map_or(ProcessState::Dead, |controller| controller.process)
-            }
+            Endpoint::Broker(id) => self
+                .brokers
+                .get(&id)
+                .map_or(ProcessState::Dead, |broker| broker.process),
+            Endpoint::Controller(id) => self
+                .controllers
+                .get(&id)
+                .map_or(ProcessState::Dead, |controller| controller.process),
         }
     }
 
-    /// Returns whether a port is open. This includes stopped processes, because their kernel accepts connections.
+    /// Returns whether a port is open. This includes stopped processes, because their kernel
+    /// accepts connections.
     pub(super) fn is_listening(&self, endpoint: Endpoint) -> bool {
         match endpoint {
             Endpoint::Broker(id) => self.brokers.get(&id).is_some_and(Broker::has_started),
-            Endpoint::Controller(id) => {
-                self.controllers.get(&id).is_some_and(|controller| controller.following_since.is_some())
-            }
+            Endpoint::Controller(id) => self
+                .controllers
+                .get(&id)
+                .is_some_and(|controller| controller.following_since.is_some()),
         }
     }
 
     pub(super) fn begin_request(&mut self, socket: Socket, request: ClusterRequest) {
-        let Some(connection_id) = self.connections.get(&socket).map(|connection| connection.id) else { return };
-        if self.path_state(connection_id).denied.is_some_and(|denied| denied.covers(&request)) {
+        let Some(connection_id) = self
+            .connections
+            .get(&socket)
+            .map(|connection| connection.id)
+        else {
+            return;
+        };
+        if self
+            .path_state(connection_id)
+            .denied
+            .is_some_and(|denied| denied.covers(&request))
+        {
             let code = if request.needs_topic_rights() {
                 ResponseError::TopicAuthorizationFailed
             } else {
@@ -51,16 +68,26 @@ impl Kafka {
         }
     }
 
-    pub(super) fn answer(&mut self, socket: Socket, answer: impl Into<Answer>, work: timing::Range) {
+    pub(super) fn answer(
+        &mut self,
+        socket: Socket,
+        answer: impl Into<Answer>,
+        work: timing::Range,
+    ) {
         let done = self.random_time_for(socket, work);
-        self.schedule_at(done, ModelEvent::AnswerReady(socket, Box::new(answer.into())));
+        self.schedule_at(
+            done,
+            ModelEvent::AnswerReady(socket, Box::new(answer.into())),
+        );
     }
 
     fn begin_broker_request(&mut self, socket: Socket, id: BrokerId, request: ClusterRequest) {
         match request {
-            ClusterRequest::ApiVersions => {
-                self.answer(socket, Answer::ApiVersions(self.version.release()), timing::PING_WORK)
-            }
+            ClusterRequest::ApiVersions => self.answer(
+                socket,
+                Answer::ApiVersions(self.version.release()),
+                timing::PING_WORK,
+            ),
             ClusterRequest::Shared(Request::Metadata(_)) => {
                 let view = self.topology_seen_by(id);
                 self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
@@ -71,19 +98,43 @@ impl Kafka {
             }
             ClusterRequest::ListOffsets(partitions) => {
                 let log_ends = self.log_ends(id, &partitions);
-                let led = |(partition, _): &(PartitionId, _)| Some((*partition, self.high_watermark(id, *partition)?));
+                let led = |(partition, _): &(PartitionId, _)| {
+                    Some((*partition, self.high_watermark(id, *partition)?))
+                };
                 let high_watermarks = log_ends.iter().filter_map(led).collect();
-                let answer = Answer::Offsets { log_ends, high_watermarks };
+                let answer = Answer::Offsets {
+                    log_ends,
+                    high_watermarks,
+                };
                 self.answer(socket, answer, timing::LOCAL_WORK);
             }
             ClusterRequest::DescribeLogDirs => self.log_dirs(socket, id),
             ClusterRequest::DescribeConfigs => {
-                let ((broker_throttles, topic_throttles), view) = (self.throttles(id), self.topology_seen_by(id));
-                let min_isr = view.topics.iter().filter_map(|(id, topic)| Some((*id, topic.min_isr?))).collect();
-                self.answer(socket, Answer::Configs { broker_throttles, topic_throttles, min_isr }, timing::LOCAL_WORK);
+                let ((broker_throttles, topic_throttles), view) =
+                    (self.throttles(id), self.topology_seen_by(id));
+                let min_isr = view
+                    .topics
+                    .iter()
+                    .filter_map(|(id, topic)| Some((*id, topic.min_isr?)))
+                    .collect();
+                self.answer(
+                    socket,
+                    Answer::Configs {
+                        broker_throttles,
+                        topic_throttles,
+                        min_isr,
+                    },
+                    timing::LOCAL_WORK,
+                );
             }
-            ClusterRequest::Shared(Request::CheckReplica { .. }) if self.version == Version::V3_9 => {
-                self.answer(socket, Answer::Error(ResponseError::UnsupportedVersion), timing::PING_WORK);
+            ClusterRequest::Shared(Request::CheckReplica { .. })
+                if self.version == Version::V3_9 =>
+            {
+                self.answer(
+                    socket,
+                    Answer::Error(ResponseError::UnsupportedVersion),
+                    timing::PING_WORK,
+                );
             }
             ClusterRequest::Produce { .. } => self.produce(socket, id),
             ClusterRequest::Fetch(fetch_request) => {
@@ -92,33 +143,58 @@ impl Kafka {
             ClusterRequest::FindLeader(partition) => {
                 self.answer(socket, self.find_leader(id, partition), timing::LOCAL_WORK)
             }
-            // Only controllers support this request. Brokers close the connection on an unknown request.
+            // Only controllers support this request. Brokers close the connection on an unknown
+            // request.
             ClusterRequest::FenceBroker { .. } => self.close_by_server(socket, timing::ONE_WAY),
             ClusterRequest::SetThrottleRates { broker, .. } if broker != id => {
                 // "Unexpected broker id": a broker accepts only its own settings.
-                self.answer(socket, Answer::Error(ResponseError::InvalidRequest), timing::PING_WORK);
+                self.answer(
+                    socket,
+                    Answer::Error(ResponseError::InvalidRequest),
+                    timing::PING_WORK,
+                );
             }
             ClusterRequest::Shared(Request::AlterSettings(ref settings))
-                if settings.keys().any(|owner| matches!(owner, SettingOwner::Broker(broker) if *broker != id)) =>
+                if settings.keys().any(
+                    |owner| matches!(owner, SettingOwner::Broker(broker) if *broker != id),
+                ) =>
             {
-                self.answer(socket, Answer::Error(ResponseError::InvalidRequest), timing::PING_WORK);
+                self.answer(
+                    socket,
+                    Answer::Error(ResponseError::InvalidRequest),
+                    timing::PING_WORK,
+                );
             }
             _ => {
                 let incarnation = self.brokers.get(&id).map(|broker| broker.incarnation);
-                self.forward_request(socket, incarnation.map(|incarnation| (id, incarnation)), request);
+                self.forward_request(
+                    socket,
+                    incarnation.map(|incarnation| (id, incarnation)),
+                    request,
+                );
             }
         }
     }
 
-    fn begin_controller_request(&mut self, socket: Socket, id: ControllerId, request: ClusterRequest) {
-        if let Some(broker) = self.blocked_by_disk_of(id).filter(|_| request == ClusterRequest::DescribeQuorum) {
+    fn begin_controller_request(
+        &mut self,
+        socket: Socket,
+        id: ControllerId,
+        request: ClusterRequest,
+    ) {
+        if let Some(broker) = self
+            .blocked_by_disk_of(id)
+            .filter(|_| request == ClusterRequest::DescribeQuorum)
+        {
             return self.wait_for_disk(socket, broker);
         }
         let active = self.active_controller == Some(id);
         match request {
-            ClusterRequest::ApiVersions => {
-                self.answer(socket, Answer::ApiVersions(self.version.release()), timing::PING_WORK)
-            }
+            ClusterRequest::ApiVersions => self.answer(
+                socket,
+                Answer::ApiVersions(self.version.release()),
+                timing::PING_WORK,
+            ),
             ClusterRequest::Shared(Request::Metadata(_))
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs
@@ -127,46 +203,90 @@ impl Kafka {
             | ClusterRequest::Fetch(_)
             | ClusterRequest::FindLeader(_) => self.close_by_server(socket, timing::ONE_WAY),
             ClusterRequest::DescribeQuorum if !active => {
-                self.answer(socket, Answer::Error(ResponseError::NotLeaderOrFollower), timing::PING_WORK);
+                self.answer(
+                    socket,
+                    Answer::Error(ResponseError::NotLeaderOrFollower),
+                    timing::PING_WORK,
+                );
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
                 let topology = self.topology();
                 self.answer(socket, self.cluster_answer(&topology), timing::LOCAL_WORK);
             }
             _ if !active => {
-                self.answer(socket, Answer::Error(ResponseError::NotController), timing::PING_WORK);
+                self.answer(
+                    socket,
+                    Answer::Error(ResponseError::NotController),
+                    timing::PING_WORK,
+                );
             }
             _ => self.forward_request(socket, None, request),
         }
     }
 
-    fn forward_request(&mut self, socket: Socket, via: Option<(BrokerId, IncarnationId)>, request: ClusterRequest) {
-        let forwarded = ForwardedRequest { socket, via, request, deadline: self.now.plus(timing::FORWARD_TIMEOUT) };
-        self.schedule_after(timing::TO_CONTROLLER, ModelEvent::RequestForwarded(Box::new(forwarded)));
+    fn forward_request(
+        &mut self,
+        socket: Socket,
+        via: Option<(BrokerId, IncarnationId)>,
+        request: ClusterRequest,
+    ) {
+        let forwarded = ForwardedRequest {
+            socket,
+            via,
+            request,
+            deadline: self.now.plus(timing::FORWARD_TIMEOUT),
+        };
+        self.schedule_after(
+            timing::TO_CONTROLLER,
+            ModelEvent::RequestForwarded(Box::new(forwarded)),
+        );
     }
 
     fn cluster_answer(&self, view: &tanist_model::topology::Topology) -> Answer {
         let includes_fenced = self.version != Version::V3_9;
-        let registered = view.brokers.iter().filter_map(|(id, registration)| match registration.state {
-            BrokerState::Active | BrokerState::ShuttingDown => Some((*id, BrokerState::Active)),
-            BrokerState::Fenced => includes_fenced.then_some((*id, BrokerState::Fenced)),
-            BrokerState::Unregistered | BrokerState::Unknown => None,
-        });
-        Reply::Cluster { registered: registered.collect(), includes_fenced }.into()
+        let registered =
+            view.brokers
+                .iter()
+                .filter_map(|(id, registration)| match registration.state {
+                    BrokerState::Active | BrokerState::ShuttingDown => {
+                        Some((*id, BrokerState::Active))
+                    }
+                    BrokerState::Fenced => includes_fenced.then_some((*id, BrokerState::Fenced)),
+                    BrokerState::Unregistered | BrokerState::Unknown => None,
+                });
+        Reply::Cluster {
+            registered: registered.collect(),
+            includes_fenced,
+        }
+        .into()
     }
 
     /// Returns the metadata that a broker uses.
-    pub(super) fn topology_seen_by(&mut self, id: BrokerId) -> Arc<tanist_model::topology::Topology> {
-        match self.brokers.get(&id).and_then(|broker| broker.stale_view.clone()) {
+    pub(super) fn topology_seen_by(
+        &mut self,
+        id: BrokerId,
+    ) -> Arc<tanist_model::topology::Topology> {
+        match self
+            .brokers
+            .get(&id)
+            .and_then(|broker| broker.stale_view.clone())
+        {
             Some(view) => view,
             None => self.topology(),
         }
     }
 
-    fn log_ends(&mut self, id: BrokerId, wanted: &[PartitionId]) -> Vec<(PartitionId, Result<LogEnd, ResponseError>)> {
+    fn log_ends(
+        &mut self,
+        id: BrokerId,
+        wanted: &[PartitionId],
+    ) -> Vec<(PartitionId, Result<LogEnd, ResponseError>)> {
         if wanted.is_empty() {
             let indexes = self.hosted(id);
-            return indexes.into_iter().filter_map(|index| self.log_end(id, index)).collect();
+            return indexes
+                .into_iter()
+                .filter_map(|index| self.log_end(id, index))
+                .collect();
         }
         let end = |partition: &PartitionId| {
             let index = self.index_at_broker(id, *partition);
@@ -180,33 +300,55 @@ impl Kafka {
     fn high_watermark(&self, id: BrokerId, partition: PartitionId) -> Option<Offset> {
         let index = self.index_at_broker(id, partition)?;
         let replica = self.partition(index)?.replica(id)?;
-        replica.leader_state.as_ref().map(|_| Offset(replica.high_watermark))
+        replica
+            .leader_state
+            .as_ref()
+            .map(|_| Offset(replica.high_watermark))
     }
 
-    /// Returns the log end offset of a broker's replica, or an error if it has none. Returns `None` if the partition
-    /// does not exist.
-    fn log_end(&mut self, id: BrokerId, index: PartitionIndex) -> Option<(PartitionId, Result<LogEnd, ResponseError>)> {
+    /// Returns the log end offset of a broker's replica, or an error if it has none. Returns `None`
+    /// if the partition does not exist.
+    fn log_end(
+        &mut self,
+        id: BrokerId,
+        index: PartitionIndex,
+    ) -> Option<(PartitionId, Result<LogEnd, ResponseError>)> {
         self.append_writes_until_now(index);
         let partition = self.partition(index)?;
         let end = partition.replica(id).map(|replica| LogEnd {
             offset: Offset(replica.log.end()),
             leader_epoch: Some(replica.applied_state.leader_epoch),
         });
-        Some((partition.id, end.ok_or_else(|| self.not_leader_error(id, partition.id))))
+        Some((
+            partition.id,
+            end.ok_or_else(|| self.not_leader_error(id, partition.id)),
+        ))
     }
 
     /// Answers `DescribeLogDirs`. It reads the file system, so it waits while the disk is blocked.
     pub(super) fn log_dirs(&mut self, socket: Socket, id: BrokerId) {
-        if self.brokers.get(&id).is_some_and(|broker| broker.disk == DiskState::Blocked) {
+        if self
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.disk == DiskState::Blocked)
+        {
             return self.wait_for_disk(socket, id);
         }
         let cordoned = (Version::V4_3 <= self.version).then(|| self.is_cordoned(id));
-        let mut dirs = LogDirs { cordoned, replica_bytes: BTreeMap::new() };
+        let mut dirs = LogDirs {
+            cordoned,
+            replica_bytes: BTreeMap::new(),
+        };
         for index in self.hosted(id) {
             self.append_writes_until_now(index);
-            let Some(partition) = self.partition(index) else { continue };
+            let Some(partition) = self.partition(index) else {
+                continue;
+            };
             if let Some(replica) = partition.replica(id) {
-                dirs.replica_bytes.insert(partition.id, replica.log.end().saturating_mul(timing::BYTES_PER_RECORD));
+                dirs.replica_bytes.insert(
+                    partition.id,
+                    replica.log.end().saturating_mul(timing::BYTES_PER_RECORD),
+                );
             }
         }
         self.answer(socket, Answer::LogDirs(dirs), timing::LOCAL_WORK);

@@ -43,22 +43,41 @@ impl Kafka {
         if let Some(code) = refusal.filter(|_| outcomes.values().all(Option::is_some)) {
             return Err(code);
         }
-        let records = settings.values().map(BTreeMap::len).fold(0, usize::saturating_add);
+        let records = settings
+            .values()
+            .map(BTreeMap::len)
+            .fold(0, usize::saturating_add);
         self.append_changes(Vec::new(), u64::try_from(records).unwrap_or(u64::MAX));
         Ok((Reply::SettingResults(outcomes).into(), records))
     }
 
     pub(super) fn create_topic_with_settings(&mut self, topic: &TopicToCreate) -> ChangeResult {
-        let TopicToCreate { name, replicas, settings } = topic;
-        let min_isr = settings.get(MIN_ISR).map(|value| parse_min_isr(value)).transpose()?;
+        let TopicToCreate {
+            name,
+            replicas,
+            settings,
+        } = topic;
+        let min_isr = settings
+            .get(MIN_ISR)
+            .map(|value| parse_min_isr(value))
+            .transpose()?;
         let assignment = ReplicaAssignment::Explicit(replicas.to_vec());
-        let (id, records) = self.create_topic(&NewTopic { name: name.text().to_owned(), assignment, min_isr })?;
-        self.stored_settings.insert(SettingOwner::Topic(id), settings.clone());
+        let (id, records) = self.create_topic(&NewTopic {
+            name: name.text().to_owned(),
+            assignment,
+            min_isr,
+        })?;
+        self.stored_settings
+            .insert(SettingOwner::Topic(id), settings.clone());
         Ok((Reply::TopicCreated(id).into(), records))
     }
 
     fn alter_topic(&mut self, id: TopicId, values: &NewValues) -> Result<(), ResponseError> {
-        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let topic = self
+            .catalogue
+            .topics
+            .get(&id)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let mut throttled = topic.throttled_replicas.clone();
         if let Some(value) = values.get(THROTTLED_LEADERS) {
             throttled.leader = parse_selection(value.as_deref())?;
@@ -81,10 +100,17 @@ impl Kafka {
         if !self.registrations.contains_key(&id) {
             return Err(ResponseError::BrokerIdNotRegistered);
         }
-        let before = self.brokers.get(&id).map(|broker| broker.quotas.rates()).unwrap_or_default();
+        let before = self
+            .brokers
+            .get(&id)
+            .map(|broker| broker.quotas.rates())
+            .unwrap_or_default();
         let mut rates = before;
         let parse = |value: &Option<String>| {
-            value.as_ref().map(|text| text.parse().map_err(|_not| ResponseError::InvalidConfig)).transpose()
+            value
+                .as_ref()
+                .map(|text| text.parse().map_err(|_not| ResponseError::InvalidConfig))
+                .transpose()
         };
         if let Some(value) = values.get(LEADER_RATE) {
             rates.leader_bytes_per_s = parse(value)?;
@@ -99,16 +125,37 @@ impl Kafka {
     }
 
     /// Returns the settings that throttle a broker, and those of all topics.
-    pub(super) fn throttles(&self, id: BrokerId) -> (SettingValues, BTreeMap<TopicId, SettingValues>) {
-        let rates = self.brokers.get(&id).map(|broker| broker.quotas.rates()).unwrap_or_default();
-        let rates = [(LEADER_RATE, rates.leader_bytes_per_s), (FOLLOWER_RATE, rates.follower_bytes_per_s)];
-        let rates = rates.into_iter().filter_map(|(name, rate)| Some((name.to_owned(), rate?.to_string())));
+    pub(super) fn throttles(
+        &self,
+        id: BrokerId,
+    ) -> (SettingValues, BTreeMap<TopicId, SettingValues>) {
+        let rates = self
+            .brokers
+            .get(&id)
+            .map(|broker| broker.quotas.rates())
+            .unwrap_or_default();
+        let rates = [
+            (LEADER_RATE, rates.leader_bytes_per_s),
+            (FOLLOWER_RATE, rates.follower_bytes_per_s),
+        ];
+        let rates = rates
+            .into_iter()
+            .filter_map(|(name, rate)| Some((name.to_owned(), rate?.to_string())));
         let of_topic = |topic: &Topic| {
             let ThrottledReplicas { leader, follower } = &topic.throttled_replicas;
             let selections = [(THROTTLED_LEADERS, leader), (THROTTLED_FOLLOWERS, follower)];
-            selections.map(|(name, selection)| (name.to_owned(), selection_text(selection))).into()
+            selections
+                .map(|(name, selection)| (name.to_owned(), selection_text(selection)))
+                .into()
         };
-        (rates.collect(), self.catalogue.topics.iter().map(|(id, topic)| (*id, of_topic(topic))).collect())
+        (
+            rates.collect(),
+            self.catalogue
+                .topics
+                .iter()
+                .map(|(id, topic)| (*id, of_topic(topic)))
+                .collect(),
+        )
     }
 
     fn store_settings(&mut self, owner: SettingOwner, values: &NewValues) {
@@ -130,9 +177,11 @@ fn selection_text(selection: &ReplicaSelection) -> String {
     match selection {
         ReplicaSelection::None => String::new(),
         ReplicaSelection::All => "*".to_owned(),
-        ReplicaSelection::Listed(some) => {
-            some.iter().map(|(partition, broker)| format!("{partition}:{}", broker.0)).collect::<Vec<_>>().join(",")
-        }
+        ReplicaSelection::Listed(some) => some
+            .iter()
+            .map(|(partition, broker)| format!("{partition}:{}", broker.0))
+            .collect::<Vec<_>>()
+            .join(","),
     }
 }
 
@@ -147,7 +196,9 @@ fn parse_selection(value: Option<&str>) -> Result<ReplicaSelection, ResponseErro
                 Some((partition.parse().ok()?, BrokerId(broker.parse().ok()?)))
             };
             let replicas = list.split(',').map(replica).collect::<Option<_>>();
-            replicas.map(ReplicaSelection::Listed).ok_or(ResponseError::InvalidConfig)
+            replicas
+                .map(ReplicaSelection::Listed)
+                .ok_or(ResponseError::InvalidConfig)
         }
     }
 }

@@ -40,7 +40,8 @@ pub struct TopicSpec {
     pub written_partitions: Option<u32>,
 }
 
-/// How many records clients write to each partition of a topic. They stop while the leader does not accept records.
+/// How many records clients write to each partition of a topic. They stop while the leader does not
+/// accept records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WriteRate {
     pub acks_all_per_s: u32,
@@ -54,7 +55,8 @@ pub enum Version {
     V3_9,
     /// 4.1.0: ELR, `AllowReplicationFactorChange` (KIP-860).
     V4_1,
-    /// 4.3.1: like 4.1, but reassignments complete as in KAFKA-19975, and log directories can be cordoned (KIP-1066).
+    /// 4.3.1: like 4.1, but reassignments complete as in KAFKA-19975, and log directories can be
+    /// cordoned (KIP-1066).
     V4_3,
     /// 4.4.0: `make differential` shows no difference from 4.3.
     V4_4,
@@ -64,8 +66,15 @@ pub enum Version {
 
 impl Version {
     pub fn from_release(release: &str) -> Option<Self> {
-        let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_4)];
-        all.into_iter().find(|(begins, _)| release.starts_with(begins)).map(|(_, version)| version)
+        let all = [
+            ("3.9.", Self::V3_9),
+            ("4.1.", Self::V4_1),
+            ("4.3.", Self::V4_3),
+            ("4.4.", Self::V4_4),
+        ];
+        all.into_iter()
+            .find(|(begins, _)| release.starts_with(begins))
+            .map(|(_, version)| version)
     }
 
     /// Returns what its brokers say about themselves.
@@ -132,11 +141,21 @@ impl Settings {
 }
 
 impl ClusterSpec {
-    /// Returns a cluster with brokers 1 to `brokers` in racks a, b and c, three separate controllers and no topics.
+    /// Returns a cluster with brokers 1 to `brokers` in racks a, b and c, three separate
+    /// controllers and no topics.
     pub fn usual(version: Version, brokers: u16) -> Self {
-        let rack =
-            |id: i32| Rack(["c", "a", "b"].get(usize::try_from(id % 3).unwrap_or(0)).map_or("a", |r| r).to_owned());
-        let broker = |id: u16| BrokerSpec { id: BrokerId(i32::from(id)), rack: Some(rack(i32::from(id))) };
+        let rack = |id: i32| {
+            Rack(
+                ["c", "a", "b"]
+                    .get(usize::try_from(id % 3).unwrap_or(0))
+                    .map_or("a", |r| r)
+                    .to_owned(),
+            )
+        };
+        let broker = |id: u16| BrokerSpec {
+            id: BrokerId(i32::from(id)),
+            rack: Some(rack(i32::from(id))),
+        };
         Self {
             cluster: ClusterId("simulated".to_owned()),
             start: Timestamp(0),
@@ -150,7 +169,12 @@ impl ClusterSpec {
 
     /// Makes the first three brokers controllers as well (`process.roles=broker,controller`).
     pub fn with_combined_nodes(mut self) -> Self {
-        self.controllers = self.brokers.iter().take(3).map(|broker| ControllerId(broker.id.0)).collect();
+        self.controllers = self
+            .brokers
+            .iter()
+            .take(3)
+            .map(|broker| ControllerId(broker.id.0))
+            .collect();
         self
     }
 
@@ -169,7 +193,8 @@ impl ClusterSpec {
     }
 }
 
-/// Returns the IDs of separate controllers: 101 to 103, or higher ones if brokers already use these numbers.
+/// Returns the IDs of separate controllers: 101 to 103, or higher ones if brokers already use these
+/// numbers.
 pub fn isolated_controllers(brokers: u16) -> [ControllerId; 3] {
     let first = i32::from(brokers).saturating_add(1).max(101);
     [0, 1, 2].map(|next| ControllerId(first.saturating_add(next)))

@@ -25,7 +25,8 @@ pub(super) struct IncarnationId(pub(super) u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Socket(pub(super) u64);
 
-/// Records that a leader acknowledged with `acks=1` before its followers had them. Excludes the offset `to`.
+/// Records that a leader acknowledged with `acks=1` before its followers had them. Excludes the
+/// offset `to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnreplicatedRange {
     pub(super) epoch: LeaderEpoch,
@@ -168,8 +169,8 @@ pub(super) enum FenceState {
     Unfenced,
 }
 
-/// Whether a broker has requested a controlled shutdown. The offset is the one that other brokers must have read before
-/// it may exit.
+/// Whether a broker has requested a controlled shutdown. The offset is the one that other brokers
+/// must have read before it may exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ControlledShutdown {
     NotRequested,
@@ -240,7 +241,8 @@ pub(super) struct Replica {
     pub(super) applied_state: Arc<PartitionState>,
     pub(super) leader_state: Option<Box<LeaderState>>,
     pub(super) fetch_state: FetchState,
-    /// When the replica last had all records of the current leader. `None` if this has not happened under this leader.
+    /// When the replica last had all records of the current leader. `None` if this has not happened
+    /// under this leader.
     pub(super) caught_up_at: Option<Timestamp>,
 }
 
@@ -320,10 +322,14 @@ pub(super) struct Catalogue {
 
 impl Partition {
     pub(super) fn replica(&self, broker: BrokerId) -> Option<&Replica> {
-        self.replicas.iter().find(|replica| replica.broker == broker)
+        self.replicas
+            .iter()
+            .find(|replica| replica.broker == broker)
     }
 
     pub(super) fn replica_mut(&mut self, broker: BrokerId) -> Option<&mut Replica> {
-        self.replicas.iter_mut().find(|replica| replica.broker == broker)
+        self.replicas
+            .iter_mut()
+            .find(|replica| replica.broker == broker)
     }
 }

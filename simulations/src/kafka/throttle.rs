@@ -1,10 +1,11 @@
 //! Replication throttles (KIP-73): they limit how fast replicas outside the ISR are copied.
 //!
-//! Each broker has one quota as a leader and one as a follower. Topics define the replicas to which the quotas apply.
-//! As in `ReplicationQuotaManager`, a response is sent in full and counted afterwards, for the length of a window.
+//! Each broker has one quota as a leader and one as a follower. Topics define the replicas to which
+//! the quotas apply. As in `ReplicationQuotaManager`, a response is sent in full and counted
+//! afterwards, for the length of a window.
 //!
-//! The model is simpler than Kafka in two ways. Changed settings apply at once, and of the traffic to ISR members, only
-//! the writes of [`WriteRate`](super::spec::WriteRate) count.
+//! The model is simpler than Kafka in two ways. Changed settings apply at once, and of the traffic
+//! to ISR members, only the writes of [`WriteRate`](super::spec::WriteRate) count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -18,8 +19,8 @@ use super::{Kafka, timing};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
 
-/// How fast a broker may send records to followers outside the ISR as a leader, and fetch missing records as a
-/// follower. `None` means no limit.
+/// How fast a broker may send records to followers outside the ISR as a leader, and fetch missing
+/// records as a follower. `None` means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct ThrottleRates {
     pub leader_bytes_per_s: Option<u64>,
@@ -62,25 +63,36 @@ struct Quota {
 }
 
 impl Quota {
-    /// Returns when the next copy can start, or `None` if there is no limit. By then, the rate allows all bytes that
-    /// still count.
+    /// Returns when the next copy can start, or `None` if there is no limit. By then, the rate
+    /// allows all bytes that still count.
     fn next_copy_at(&self, now: Timestamp) -> Option<Timestamp> {
         let left = self.bytes_per_s?.saturating_sub(self.steady_bytes_per_s);
-        let (mut counted, mut sum, mut at) = (self.copied.iter().peekable(), self.copied_bytes, now);
+        let (mut counted, mut sum, mut at) =
+            (self.copied.iter().peekable(), self.copied_bytes, now);
         for _ in 0..=self.copied.len() {
-            while let Some((_, bytes)) = counted.next_if(|(copied, _)| copied.plus(timing::QUOTA_WINDOW) <= at) {
+            while let Some((_, bytes)) =
+                counted.next_if(|(copied, _)| copied.plus(timing::QUOTA_WINDOW) <= at)
+            {
                 sum = sum.saturating_sub(*bytes);
             }
-            let Some(needs) = sum.saturating_mul(timing::MICROS_PER_S).checked_div(left).map(Duration::from_micros)
+            let Some(needs) = sum
+                .saturating_mul(timing::MICROS_PER_S)
+                .checked_div(left)
+                .map(Duration::from_micros)
             else {
-                // The traffic to ISR members uses up the whole quota. Nothing is copied until a setting changes.
+                // The traffic to ISR members uses up the whole quota. Nothing is copied until a
+                // setting changes.
                 return Some(now.plus(timing::QUOTA_WINDOW));
             };
             if needs <= self.counted_for(at) {
                 return Some(at);
             }
-            let enough = self.counting_since.plus(needs.saturating_sub(timing::QUOTA_HEAD_START));
-            let forgotten = counted.peek().map(|(copied, _)| copied.plus(timing::QUOTA_WINDOW));
+            let enough = self
+                .counting_since
+                .plus(needs.saturating_sub(timing::QUOTA_HEAD_START));
+            let forgotten = counted
+                .peek()
+                .map(|(copied, _)| copied.plus(timing::QUOTA_WINDOW));
             let in_time = Some(enough).filter(|_| needs <= timing::QUOTA_WINDOW);
             at = in_time.into_iter().chain(forgotten).min().unwrap_or(at);
         }
@@ -88,7 +100,9 @@ impl Quota {
     }
 
     fn counted_for(&self, at: Timestamp) -> Duration {
-        at.since(self.counting_since).saturating_add(timing::QUOTA_HEAD_START).min(timing::QUOTA_WINDOW)
+        at.since(self.counting_since)
+            .saturating_add(timing::QUOTA_HEAD_START)
+            .min(timing::QUOTA_WINDOW)
     }
 
     fn charge(&mut self, bytes: u64, now: Timestamp) {
@@ -108,7 +122,8 @@ impl Quota {
 }
 
 impl Quotas {
-    /// Forgets the copied bytes when the broker's process ends. The rates are settings of the cluster and stay.
+    /// Forgets the copied bytes when the broker's process ends. The rates are settings of the
+    /// cluster and stay.
     pub(super) fn reset(&mut self) {
         for quota in [&mut self.leader, &mut self.follower] {
             quota.copied.clear();
@@ -117,7 +132,10 @@ impl Quotas {
     }
 
     pub(super) fn rates(&self) -> ThrottleRates {
-        ThrottleRates { leader_bytes_per_s: self.leader.bytes_per_s, follower_bytes_per_s: self.follower.bytes_per_s }
+        ThrottleRates {
+            leader_bytes_per_s: self.leader.bytes_per_s,
+            follower_bytes_per_s: self.follower.bytes_per_s,
+        }
     }
 
     fn is_limited(&self) -> bool {
@@ -147,37 +165,57 @@ pub(super) struct CopiedBytes(BTreeMap<BrokerId, u64>);
 
 impl Partition {
     pub(super) fn has_in_isr(&self, leader: BrokerId, follower: BrokerId) -> bool {
-        let leading = self.replica(leader).and_then(|replica| replica.leader_state.as_ref());
+        let leading = self
+            .replica(leader)
+            .and_then(|replica| replica.leader_state.as_ref());
         leading.is_some_and(|leading| leading.isr.contains(&follower))
     }
 }
 
 impl Kafka {
     fn throttled_replicas(&self, partition: PartitionId) -> Option<&ThrottledReplicas> {
-        self.catalogue.topics.get(&partition.topic).map(|topic| &topic.throttled_replicas)
+        self.catalogue
+            .topics
+            .get(&partition.topic)
+            .map(|topic| &topic.throttled_replicas)
     }
 
-    /// Returns when a follower may copy, or `None` if it is not throttled. A leader does not throttle its ISR members
-    /// (`ReplicaManager.shouldLeaderThrottle`).
-    fn throttled_until(&self, partition: &Partition, follower: BrokerId, leader: &Replica) -> Option<Timestamp> {
+    /// Returns when a follower may copy, or `None` if it is not throttled. A leader does not
+    /// throttle its ISR members (`ReplicaManager.shouldLeaderThrottle`).
+    fn throttled_until(
+        &self,
+        partition: &Partition,
+        follower: BrokerId,
+        leader: &Replica,
+    ) -> Option<Timestamp> {
         let throttled = self.throttled_replicas(partition.id)?;
         let quotas = |id: BrokerId| self.brokers.get(&id).map(|broker| &broker.quotas);
         let in_sync = partition.has_in_isr(leader.broker, follower);
         let leader_quota = quotas(leader.broker).map(|quotas| &quotas.leader);
-        let leader_quota = leader_quota.filter(|_| !in_sync && throttled.leader.contains(partition.id, leader.broker));
+        let leader_quota = leader_quota
+            .filter(|_| !in_sync && throttled.leader.contains(partition.id, leader.broker));
         let follower_quota = quotas(follower).map(|quotas| &quotas.follower);
-        let follower_quota = follower_quota.filter(|_| throttled.follower.contains(partition.id, follower));
+        let follower_quota =
+            follower_quota.filter(|_| throttled.follower.contains(partition.id, follower));
         let opens = |quota: &Quota| quota.next_copy_at(self.now);
-        leader_quota.and_then(opens).max(follower_quota.and_then(opens))
+        leader_quota
+            .and_then(opens)
+            .max(follower_quota.and_then(opens))
     }
 
     /// Returns whether a quota applies to this copy, even if it is not used up.
-    pub(super) fn is_throttled(&self, partition: &Partition, follower: BrokerId, leader: &Replica) -> bool {
+    pub(super) fn is_throttled(
+        &self,
+        partition: &Partition,
+        follower: BrokerId,
+        leader: &Replica,
+    ) -> bool {
         self.throttled_until(partition, follower, leader).is_some()
     }
 
-    /// Returns until when a leader holds back its high watermark for followers that it expects to join the ISR soon
-    /// (`Partition.shouldWaitForReplicaToJoinIsr`). Returns `None` if it does not hold it back at the time `at`.
+    /// Returns until when a leader holds back its high watermark for followers that it expects to
+    /// join the ISR soon (`Partition.shouldWaitForReplicaToJoinIsr`). Returns `None` if it does not
+    /// hold it back at the time `at`.
     ///
     /// Only throttled followers matter: all others join within milliseconds.
     pub(super) fn high_watermark_held_until(
@@ -192,20 +230,39 @@ impl Kafka {
                 && self.is_active(replica.broker)
                 && !partition.has_in_isr(leader, replica.broker)
         };
-        let lag_deadline = |replica: &Replica| Some(replica.caught_up_at?.plus(self.settings.replica_lag_max));
-        partition.replicas.iter().filter(may_join).filter_map(lag_deadline).filter(|end| at <= *end).max()
+        let lag_deadline =
+            |replica: &Replica| Some(replica.caught_up_at?.plus(self.settings.replica_lag_max));
+        partition
+            .replicas
+            .iter()
+            .filter(may_join)
+            .filter_map(lag_deadline)
+            .filter(|end| at <= *end)
+            .max()
     }
 
     /// Starts to throttle followers that have caught up but are not in the ISR.
     pub(super) fn throttle_outside_isr(&mut self, index: PartitionIndex, leader: BrokerId) {
-        let Some(partition) = self.partition(index) else { return };
-        let Some(source) = partition.replica(leader) else { return };
-        if source.leader_state.as_ref().is_none_or(|leading| partition.replicas.len() <= leading.isr.len()) {
+        let Some(partition) = self.partition(index) else {
+            return;
+        };
+        let Some(source) = partition.replica(leader) else {
+            return;
+        };
+        if source
+            .leader_state
+            .as_ref()
+            .is_none_or(|leading| partition.replicas.len() <= leading.isr.len())
+        {
             return;
         }
-        if self.brokers.get(&leader).is_some_and(|broker| broker.pending_isr_changes.contains(&index)) {
-            // The leader has asked the controller to change the ISR. The follower joins soon, or the request is
-            // refused.
+        if self
+            .brokers
+            .get(&leader)
+            .is_some_and(|broker| broker.pending_isr_changes.contains(&index))
+        {
+            // The leader has asked the controller to change the ISR. The follower joins soon, or
+            // the request is refused.
             return;
         }
         let needs_throttle = |replica: &&Replica| {
@@ -214,14 +271,19 @@ impl Kafka {
                 && replica.log.end() < source.log.end()
                 && self.is_throttled(partition, replica.broker, source)
         };
-        let needs_throttle: Vec<BrokerId> =
-            partition.replicas.iter().filter(needs_throttle).map(|replica| replica.broker).collect();
+        let needs_throttle: Vec<BrokerId> = partition
+            .replicas
+            .iter()
+            .filter(needs_throttle)
+            .map(|replica| replica.broker)
+            .collect();
         for id in needs_throttle {
             self.throttle_until(id, &BTreeMap::from([(index, self.now)]));
         }
     }
 
-    /// Returns how much a follower may copy now. Each fetch has a limit for one partition and one for all partitions.
+    /// Returns how much a follower may copy now. Each fetch has a limit for one partition and one
+    /// for all partitions.
     pub(super) fn copy_allowance(
         &self,
         index: PartitionIndex,
@@ -229,20 +291,29 @@ impl Kafka {
         leader: BrokerId,
         copied: &mut CopiedBytes,
     ) -> CopyAllowance {
-        let Some(partition) = self.partition(index) else { return CopyAllowance::All };
+        let Some(partition) = self.partition(index) else {
+            return CopyAllowance::All;
+        };
         let Some((source, follower)) = partition.replica(leader).zip(partition.replica(id)) else {
             return CopyAllowance::All;
         };
         let missing = source.log.end().saturating_sub(follower.log.end());
-        let held = self.throttled_until(partition, id, source).filter(|_| missing != 0);
-        let Some(opens) = held else { return CopyAllowance::All };
+        let held = self
+            .throttled_until(partition, id, source)
+            .filter(|_| missing != 0);
+        let Some(opens) = held else {
+            return CopyAllowance::All;
+        };
         if self.now < opens {
             return CopyAllowance::NotBefore(opens);
         }
         let copied_from_leader = copied.0.entry(leader).or_default();
-        let room = timing::FETCH_BYTES_MAX.saturating_sub(*copied_from_leader).min(timing::FETCH_PARTITION_BYTES_MAX);
+        let room = timing::FETCH_BYTES_MAX
+            .saturating_sub(*copied_from_leader)
+            .min(timing::FETCH_PARTITION_BYTES_MAX);
         let records = missing.min(room / timing::BYTES_PER_RECORD);
-        *copied_from_leader = copied_from_leader.saturating_add(records.saturating_mul(timing::BYTES_PER_RECORD));
+        *copied_from_leader =
+            copied_from_leader.saturating_add(records.saturating_mul(timing::BYTES_PER_RECORD));
         match records {
             0 => CopyAllowance::NotBefore(self.now.plus(timing::NEXT_FETCH)),
             _ if records == missing => CopyAllowance::All,
@@ -257,63 +328,117 @@ impl Kafka {
                 broker.quotas.leader.charge(*bytes, now);
             }
         }
-        let all = copied.0.values().fold(0, |all: u64, bytes| all.saturating_add(*bytes));
+        let all = copied
+            .0
+            .values()
+            .fold(0, |all: u64, bytes| all.saturating_add(*bytes));
         if let Some(broker) = self.brokers.get_mut(&follower) {
             broker.quotas.follower.charge(all, now);
         }
     }
 
-    /// Updates the constant traffic of throttled brokers. Traffic to ISR members is not throttled, but uses up the quota.
+    /// Updates the constant traffic of throttled brokers. Traffic to ISR members is not throttled,
+    /// but uses up the quota.
     pub(super) fn update_steady_traffic(&mut self) {
-        let limited: Vec<BrokerId> =
-            self.brokers.iter().filter(|(_, broker)| broker.quotas.is_limited()).map(|(id, _)| *id).collect();
+        let limited: Vec<BrokerId> = self
+            .brokers
+            .iter()
+            .filter(|(_, broker)| broker.quotas.is_limited())
+            .map(|(id, _)| *id)
+            .collect();
         for id in limited {
             let sent = self.steady_bytes_per_s(id, |per_s, partition, throttled| {
-                let leads = partition.state.leader == Some(id) && throttled.leader.contains(partition.id, id);
-                let caught_up =
-                    partition.replicas.iter().filter(|replica| replica.fetch_state == FetchState::CaughtUp).count();
-                if leads { per_s.saturating_mul(u64::try_from(caught_up).unwrap_or(u64::MAX)) } else { 0 }
+                let leads = partition.state.leader == Some(id)
+                    && throttled.leader.contains(partition.id, id);
+                let caught_up = partition
+                    .replicas
+                    .iter()
+                    .filter(|replica| replica.fetch_state == FetchState::CaughtUp)
+                    .count();
+                if leads {
+                    per_s.saturating_mul(u64::try_from(caught_up).unwrap_or(u64::MAX))
+                } else {
+                    0
+                }
             });
             let fetched = self.steady_bytes_per_s(id, |per_s, partition, throttled| {
-                let caught_up =
-                    partition.replica(id).is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
-                if caught_up && throttled.follower.contains(partition.id, id) { per_s } else { 0 }
+                let caught_up = partition
+                    .replica(id)
+                    .is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
+                if caught_up && throttled.follower.contains(partition.id, id) {
+                    per_s
+                } else {
+                    0
+                }
             });
             if let Some(broker) = self.brokers.get_mut(&id) {
-                broker.quotas.leader.steady_bytes_per_s = sent.saturating_add(timing::IDLE_FETCH_BYTES_PER_S);
-                broker.quotas.follower.steady_bytes_per_s = fetched.saturating_add(timing::IDLE_FETCH_BYTES_PER_S);
+                broker.quotas.leader.steady_bytes_per_s =
+                    sent.saturating_add(timing::IDLE_FETCH_BYTES_PER_S);
+                broker.quotas.follower.steady_bytes_per_s =
+                    fetched.saturating_add(timing::IDLE_FETCH_BYTES_PER_S);
             }
         }
     }
 
-    fn steady_bytes_per_s(&self, id: BrokerId, counts: impl Fn(u64, &Partition, &ThrottledReplicas) -> u64) -> u64 {
-        let Some(broker) = self.brokers.get(&id) else { return 0 };
-        let partitions = broker.hosted.iter().filter_map(|index| self.partition(*index));
+    fn steady_bytes_per_s(
+        &self,
+        id: BrokerId,
+        counts: impl Fn(u64, &Partition, &ThrottledReplicas) -> u64,
+    ) -> u64 {
+        let Some(broker) = self.brokers.get(&id) else {
+            return 0;
+        };
+        let partitions = broker
+            .hosted
+            .iter()
+            .filter_map(|index| self.partition(*index));
         let flow = |partition: &Partition| {
-            let records = partition.write_rate.acks_all_per_s.saturating_add(partition.write_rate.acks_one_per_s);
+            let records = partition
+                .write_rate
+                .acks_all_per_s
+                .saturating_add(partition.write_rate.acks_one_per_s);
             let per_s = u64::from(records).saturating_mul(timing::BYTES_PER_RECORD);
-            self.throttled_replicas(partition.id).map_or(0, |throttled| counts(per_s, partition, throttled))
+            self.throttled_replicas(partition.id)
+                .map_or(0, |throttled| counts(per_s, partition, throttled))
         };
         partitions.map(flow).fold(0, u64::saturating_add)
     }
 
     /// Lets followers wait until their quota allows the next copy.
-    pub(super) fn throttle_until(&mut self, id: BrokerId, throttled: &BTreeMap<PartitionIndex, Timestamp>) {
+    pub(super) fn throttle_until(
+        &mut self,
+        id: BrokerId,
+        throttled: &BTreeMap<PartitionIndex, Timestamp>,
+    ) {
         let (now, lag_max) = (self.now, self.settings.replica_lag_max);
         for (index, until) in throttled {
-            let Some(partition) = self.partition_mut(*index) else { continue };
+            let Some(partition) = self.partition_mut(*index) else {
+                continue;
+            };
             let leader = partition.state.leader;
-            let Some(replica) = partition.replica_mut(id) else { continue };
+            let Some(replica) = partition.replica_mut(id) else {
+                continue;
+            };
             let before = std::mem::replace(&mut replica.fetch_state, FetchState::Throttled(*until));
             if before == FetchState::CaughtUp {
                 replica.caught_up_at = Some(now);
             }
-            // The leader's high watermark waits for this follower until this time (see `high_watermark_held_until`). No
-            // event marks the end, so schedule one at that time and one just after it.
-            let lag_deadline = replica.caught_up_at.map(|at| at.plus(lag_max)).filter(|end| now <= *end);
+            // The leader's high watermark waits for this follower until this time (see
+            // `high_watermark_held_until`). No event marks the end, so schedule one at that time
+            // and one just after it.
+            let lag_deadline = replica
+                .caught_up_at
+                .map(|at| at.plus(lag_max))
+                .filter(|end| now <= *end);
             let newly_throttled = !matches!(before, FetchState::Throttled(_));
-            if let Some((leader, lag_deadline)) = leader.zip(lag_deadline).filter(|_| newly_throttled) {
-                self.schedule_broker_task(lag_deadline, leader, BrokerTask::ReplicateRecords(*index));
+            if let Some((leader, lag_deadline)) =
+                leader.zip(lag_deadline).filter(|_| newly_throttled)
+            {
+                self.schedule_broker_task(
+                    lag_deadline,
+                    leader,
+                    BrokerTask::ReplicateRecords(*index),
+                );
                 self.schedule_broker_task(
                     lag_deadline.plus(timing::NEXT_FETCH),
                     leader,
@@ -326,7 +451,12 @@ impl Kafka {
         }
     }
 
-    pub(super) fn next_copy_at(&self, index: PartitionIndex, id: BrokerId, leader: BrokerId) -> Timestamp {
+    pub(super) fn next_copy_at(
+        &self,
+        index: PartitionIndex,
+        id: BrokerId,
+        leader: BrokerId,
+    ) -> Timestamp {
         let soon = self.now.plus(timing::NEXT_FETCH);
         let opens = self.partition(index).and_then(|partition| {
             let source = partition.replica(leader)?;
@@ -342,9 +472,14 @@ impl Kafka {
         for id in ids {
             let (mut throttled, mut unthrottled) = (BTreeMap::new(), Vec::new());
             for index in self.hosted(id) {
-                let Some(partition) = self.partition(index) else { continue };
-                let waits = |replica: &&Replica| matches!(replica.fetch_state, FetchState::Throttled(_));
-                let Some(follower) = partition.replica(id).filter(waits) else { continue };
+                let Some(partition) = self.partition(index) else {
+                    continue;
+                };
+                let waits =
+                    |replica: &&Replica| matches!(replica.fetch_state, FetchState::Throttled(_));
+                let Some(follower) = partition.replica(id).filter(waits) else {
+                    continue;
+                };
                 let source = partition.fetch_source(follower);
                 if source.is_some_and(|source| self.is_throttled(partition, id, source)) {
                     throttled.insert(index, at);
@@ -362,7 +497,11 @@ impl Kafka {
         }
     }
 
-    pub(super) fn set_throttle_rates(&mut self, id: BrokerId, rates: ThrottleRates) -> ChangeResult {
+    pub(super) fn set_throttle_rates(
+        &mut self,
+        id: BrokerId,
+        rates: ThrottleRates,
+    ) -> ChangeResult {
         if !self.registrations.contains_key(&id) {
             return Err(ResponseError::BrokerIdNotRegistered);
         }
@@ -376,8 +515,16 @@ impl Kafka {
         Ok(done(2))
     }
 
-    pub(super) fn set_throttled_replicas(&mut self, id: TopicId, throttled: &ThrottledReplicas) -> ChangeResult {
-        let topic = self.catalogue.topics.get_mut(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
+    pub(super) fn set_throttled_replicas(
+        &mut self,
+        id: TopicId,
+        throttled: &ThrottledReplicas,
+    ) -> ChangeResult {
+        let topic = self
+            .catalogue
+            .topics
+            .get_mut(&id)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         topic.throttled_replicas.clone_from(throttled);
         self.append_changes(Vec::new(), 2);
         self.update_steady_traffic();

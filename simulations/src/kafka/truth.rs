@@ -13,7 +13,9 @@ use super::spec::Version;
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica};
 use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::ids::{
+    BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
+};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{self, BrokerState};
 
@@ -52,7 +54,11 @@ pub struct WriteOutage {
 
 impl Truth<'_> {
     pub fn topics(&self) -> impl Iterator<Item = (TopicId, &str)> {
-        self.kafka.catalogue.topics.iter().map(|(id, topic)| (*id, topic.name.as_str()))
+        self.kafka
+            .catalogue
+            .topics
+            .iter()
+            .map(|(id, topic)| (*id, topic.name.as_str()))
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
@@ -86,15 +92,21 @@ impl Truth<'_> {
         Some(self.find(id)?.state.isr.as_slice())
     }
 
-    /// Returns the effective `min.insync.replicas`, which is never larger than the number of replicas.
+    /// Returns the effective `min.insync.replicas`, which is never larger than the number of
+    /// replicas.
     pub fn min_isr(&self, id: PartitionId) -> Option<usize> {
         let partition = self.find(id)?;
         Some(partition.state.min_isr(self.kafka.min_isr(partition)))
     }
 
-    /// Returns a setting that was changed with `IncrementalAlterConfigs` or when the topic was created.
+    /// Returns a setting that was changed with `IncrementalAlterConfigs` or when the topic was
+    /// created.
     pub fn setting(&self, owner: SettingOwner, name: &str) -> Option<&str> {
-        self.kafka.stored_settings.get(&owner)?.get(name).map(String::as_str)
+        self.kafka
+            .stored_settings
+            .get(&owner)?
+            .get(name)
+            .map(String::as_str)
     }
 
     /// Returns all settings that were changed in this way.
@@ -104,7 +116,11 @@ impl Truth<'_> {
     }
 
     pub fn registrations(&self) -> BTreeMap<BrokerId, RegistrationTruth> {
-        self.kafka.registrations.iter().map(|(id, registration)| (*id, registration_truth(registration))).collect()
+        self.kafka
+            .registrations
+            .iter()
+            .map(|(id, registration)| (*id, registration_truth(registration)))
+            .collect()
     }
 
     pub fn registration(&self, id: BrokerId) -> Option<RegistrationTruth> {
@@ -132,22 +148,31 @@ impl Truth<'_> {
 
     /// Returns the controller in the broker's process, if the fault affects it too.
     pub fn affected_controller(&self, kind: FaultKind, id: BrokerId) -> Option<ControllerId> {
-        self.kafka.controller_of(id).filter(|_| ControllerEffect::from_broker_fault(kind).is_some())
+        self.kafka
+            .controller_of(id)
+            .filter(|_| ControllerEffect::from_broker_fault(kind).is_some())
     }
 
     /// Returns how long a broker has read the metadata log without interruption.
     pub fn reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
-        let (since, now) = (self.kafka.brokers.get(&id)?.reading_metadata_since?, self.kafka.now);
+        let (since, now) = (
+            self.kafka.brokers.get(&id)?.reading_metadata_since?,
+            self.kafka.now,
+        );
         (since <= now).then(|| now.since(since))
     }
 
-    /// Returns by how much the slowest broker uses changes of the metadata later than usual. After a delay has ended,
-    /// new changes still wait behind those that it has delayed.
+    /// Returns by how much the slowest broker uses changes of the metadata later than usual. After
+    /// a delay has ended, new changes still wait behind those that it has delayed.
     pub fn metadata_delay_max(&self) -> Duration {
         self.kafka
             .brokers
             .values()
-            .map(|broker| broker.metadata_delay.max(broker.busy_until.since(self.kafka.now)))
+            .map(|broker| {
+                broker
+                    .metadata_delay
+                    .max(broker.busy_until.since(self.kafka.now))
+            })
             .max()
             .unwrap_or_default()
     }
@@ -155,29 +180,49 @@ impl Truth<'_> {
     /// Returns for how long a broker has been unable to read the metadata log.
     pub fn not_reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
         let broker = self.kafka.brokers.get(&id)?;
-        broker.reading_metadata_since.is_none().then(|| self.kafka.now.since(broker.last_metadata_fetch))
+        broker
+            .reading_metadata_since
+            .is_none()
+            .then(|| self.kafka.now.since(broker.last_metadata_fetch))
     }
 
-    /// Returns whether the broker was in the ISR, or the ISR was empty, at any time after `since`. This includes
-    /// outdated metadata on other brokers, because Tanist may have read it there.
+    /// Returns whether the broker was in the ISR, or the ISR was empty, at any time after `since`.
+    /// This includes outdated metadata on other brokers, because Tanist may have read it there.
     ///
-    /// Returns `true` if the recorded history does not go back that far, or if the partition no longer exists.
+    /// Returns `true` if the recorded history does not go back that far, or if the partition no
+    /// longer exists.
     pub fn was_in_sync(&self, id: PartitionId, broker: BrokerId, since: Timestamp) -> bool {
-        let Some(index) = self.kafka.catalogue.partitions.get(&id).copied() else { return true };
-        let may_contain = |state: &PartitionState| state.isr.is_empty() || state.isr.contains(&broker);
-        if self.kafka.existing_partition(index).is_none_or(|partition| may_contain(&partition.state)) {
+        let Some(index) = self.kafka.catalogue.partitions.get(&id).copied() else {
+            return true;
+        };
+        let may_contain =
+            |state: &PartitionState| state.isr.is_empty() || state.isr.contains(&broker);
+        if self
+            .kafka
+            .existing_partition(index)
+            .is_none_or(|partition| may_contain(&partition.state))
+        {
             return true;
         }
-        let may_contain_in_view = |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
-        let mut views =
-            self.kafka.brokers.values().filter_map(|broker| broker.stale_view.as_ref()?.partitions.get(&id));
+        let may_contain_in_view =
+            |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
+        let mut views = self
+            .kafka
+            .brokers
+            .values()
+            .filter_map(|broker| broker.stale_view.as_ref()?.partitions.get(&id));
         let oldest = self.kafka.recent_states.oldest_stale_view(since);
         views.any(may_contain_in_view)
             || oldest.plus(KEPT_FOR) < self.kafka.now
-            || self.kafka.recent_states.states_since(index, oldest).any(may_contain)
+            || self
+                .kafka
+                .recent_states
+                .states_since(index, oldest)
+                .any(may_contain)
     }
 
-    /// Returns for each client the largest number of requests and answers that wait on one of its connections.
+    /// Returns for each client the largest number of requests and answers that wait on one of its
+    /// connections.
     pub fn longest_queues(&self) -> BTreeMap<Client, usize> {
         let mut longest = BTreeMap::new();
         for connection in self.kafka.connections.values() {
@@ -197,13 +242,18 @@ impl Truth<'_> {
         self.kafka.partitions.iter().any(led)
     }
 
-    /// Returns whether writes wait for a throttled replica to join the ISR: the leader holds its high watermark back for it,
-    /// or too few replicas are in sync without it.
+    /// Returns whether writes wait for a throttled replica to join the ISR: the leader holds its
+    /// high watermark back for it, or too few replicas are in sync without it.
     pub fn waits_for_throttled_replica(&self, id: PartitionId) -> bool {
-        let (Some(partition), Some(leader), Some(isr)) = (self.find(id), self.leader(id), self.isr(id)) else {
+        let (Some(partition), Some(leader), Some(isr)) =
+            (self.find(id), self.leader(id), self.isr(id))
+        else {
             return false;
         };
-        let is_held = self.kafka.high_watermark_held_until(partition, leader, self.kafka.now).is_some();
+        let is_held = self
+            .kafka
+            .high_watermark_held_until(partition, leader, self.kafka.now)
+            .is_some();
         let is_below_minimum = self.min_isr(id).is_some_and(|min_isr| isr.len() < min_isr);
 
         is_held || (is_below_minimum && self.has_throttled_follower(id))
@@ -211,25 +261,38 @@ impl Truth<'_> {
 
     pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
         self.find(id).is_some_and(|partition| {
-            partition.replicas.iter().any(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
+            partition
+                .replicas
+                .iter()
+                .any(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
         })
     }
 
     /// Returns whether clients write several records a second to the partition, with acks=all.
     pub fn is_written(&self, id: PartitionId) -> bool {
-        self.find(id).is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)
+        self.find(id)
+            .is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)
     }
 
     pub fn is_operational(&self, id: BrokerId) -> bool {
-        self.kafka.brokers.get(&id).is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
+        self.kafka
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
     }
 
     /// Returns whether the broker is in an ISR, and keeps up with the leader of that partition.
     pub fn copies(&self, id: BrokerId) -> bool {
-        self.kafka.partitions.iter().filter(|partition| partition.exists).any(|partition| {
-            let keeps_up = partition.replica(id).is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
-            keeps_up && partition.state.isr.contains(&id)
-        })
+        self.kafka
+            .partitions
+            .iter()
+            .filter(|partition| partition.exists)
+            .any(|partition| {
+                let keeps_up = partition
+                    .replica(id)
+                    .is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
+                keeps_up && partition.state.isr.contains(&id)
+            })
     }
 
     pub fn leader_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
@@ -242,20 +305,25 @@ impl Truth<'_> {
     }
 
     pub fn has_process(&self, id: BrokerId) -> bool {
-        self.kafka.brokers.get(&id).is_some_and(|broker| broker.process != ProcessState::Dead)
+        self.kafka
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.process != ProcessState::Dead)
     }
 
     /// Returns whether a client that uses `listener` and knows the leader could write now.
     pub fn accepts_writes(&self, id: PartitionId, acks: Acks, listener: Listener) -> bool {
-        let serving = self.find(id).and_then(|partition| self.kafka.writable_leader_via(listener, partition));
+        let serving = self
+            .find(id)
+            .and_then(|partition| self.kafka.writable_leader_via(listener, partition));
         match acks {
             Acks::Leader => serving.is_some(),
             Acks::All => serving.is_some_and(|(_, all)| all),
         }
     }
 
-    /// Returns all partitions that will refuse writes with `acks=all` at the given time, if no other event happens
-    /// before.
+    /// Returns all partitions that will refuse writes with `acks=all` at the given time, if no
+    /// other event happens before.
     pub fn write_outages(&self, at: Timestamp) -> impl Iterator<Item = WriteOutage> {
         let kafka = self.kafka;
         let existing = kafka.partitions.iter().filter(|partition| partition.exists);
@@ -264,12 +332,19 @@ impl Truth<'_> {
 
     /// Returns the number of records acknowledged with `acks=all`, including those lost later.
     pub fn acknowledged_records(&self) -> u64 {
-        let kept = self.kafka.partitions.iter().map(|partition| self.kafka.acknowledged_by_now(partition));
+        let kept = self
+            .kafka
+            .partitions
+            .iter()
+            .map(|partition| self.kafka.acknowledged_by_now(partition));
         kept.fold(self.lost_records(), u64::saturating_add)
     }
 
     pub fn lost_records(&self) -> u64 {
-        self.lost_ranges().iter().map(|lost| lost.to.saturating_sub(lost.from)).fold(0, u64::saturating_add)
+        self.lost_ranges()
+            .iter()
+            .map(|lost| lost.to.saturating_sub(lost.from))
+            .fold(0, u64::saturating_add)
     }
 
     /// Returns all replicas that partitions have lost, in this order.
@@ -282,10 +357,12 @@ impl Truth<'_> {
         self.kafka.holder_of_failover(partition)
     }
 
-    /// Returns whether a call has just been written on a connection that has carried no answer of the active controller since
-    /// this time.
+    /// Returns whether a call has just been written on a connection that has carried no answer of
+    /// the active controller since this time.
     pub fn takes_untried_way(&self, call: CallId, since: Timestamp) -> bool {
-        self.kafka.connection_of(call).is_some_and(|connection| connection.forwarded_at < Some(since))
+        self.kafka
+            .connection_of(call)
+            .is_some_and(|connection| connection.forwarded_at < Some(since))
     }
 
     pub fn version(&self) -> Version {
@@ -297,7 +374,8 @@ impl Truth<'_> {
         &self.kafka.lost_ranges
     }
 
-    /// Returns the number of lost records that only the leader had acknowledged (`acks=1`). Kafka allows this loss.
+    /// Returns the number of lost records that only the leader had acknowledged (`acks=1`). Kafka
+    /// allows this loss.
     ///
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
     pub fn lost_unreplicated(&self) -> u64 {
@@ -312,20 +390,34 @@ impl Truth<'_> {
     }
 
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
-        let Some(partition) = self.find(id) else { return Vec::new() };
-        let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|replica| &replica.log)
+        let Some(partition) = self.find(id) else {
+            return Vec::new();
+        };
+        let Some(log) = partition
+            .state
+            .leader
+            .and_then(|leader| partition.replica(leader))
+            .map(|replica| &replica.log)
         else {
             return Vec::new();
         };
-        let kept = partition.records.iter().filter(|((at, epoch), _)| log.epoch_at(*at) == Some(*epoch));
-        kept.map(|((at, _), record)| (Offset(*at), *record)).collect()
+        let kept = partition
+            .records
+            .iter()
+            .filter(|((at, epoch), _)| log.epoch_at(*at) == Some(*epoch));
+        kept.map(|((at, _), record)| (Offset(*at), *record))
+            .collect()
     }
 
     fn find(&self, id: PartitionId) -> Option<&Partition> {
-        self.kafka.existing_partition(*self.kafka.catalogue.partitions.get(&id)?)
+        self.kafka
+            .existing_partition(*self.kafka.catalogue.partitions.get(&id)?)
     }
 }
 
 fn registration_truth(registration: &BrokerRegistration) -> RegistrationTruth {
-    RegistrationTruth { epoch: registration.epoch, state: registration.broker_state() }
+    RegistrationTruth {
+        epoch: registration.epoch,
+        state: registration.broker_state(),
+    }
 }

@@ -1,7 +1,8 @@
-//! Tracks records that only the leader has acknowledged (`acks=1`), and counts those that are lost in a failover.
+//! Tracks records that only the leader has acknowledged (`acks=1`), and counts those that are lost
+//! in a failover.
 //!
-//! Lost records below the high watermark are not counted here. Only an unclean election loses them, and consumers and
-//! writes with `acks=all` show it.
+//! Lost records below the high watermark are not counted here. Only an unclean election loses them,
+//! and consumers and writes with `acks=all` show it.
 
 use super::log::Log;
 use super::replication::whole_records;
@@ -10,48 +11,82 @@ use super::{Kafka, timing};
 use tanist_model::ids::{BrokerId, LeaderEpoch};
 
 impl Kafka {
-    /// Notes that a leader has acknowledged the last `records` records of its log before its followers had them.
+    /// Notes that a leader has acknowledged the last `records` records of its log before its
+    /// followers had them.
     pub(super) fn add_unreplicated(&mut self, index: PartitionIndex, id: BrokerId, records: u64) {
-        let Some(partition) = self.partitions.get_mut(index.0) else { return };
-        let Some(replica) = partition.replica(id) else { return };
-        let Some(leading) = replica.leader_state.as_ref().filter(|_| records != 0) else { return };
+        let Some(partition) = self.partitions.get_mut(index.0) else {
+            return;
+        };
+        let Some(replica) = partition.replica(id) else {
+            return;
+        };
+        let Some(leading) = replica.leader_state.as_ref().filter(|_| records != 0) else {
+            return;
+        };
         let (epoch, to) = (leading.epoch, replica.log.end());
-        let newer = |other: &Replica| other.leader_state.as_ref().is_some_and(|leading| epoch < leading.epoch);
+        let newer = |other: &Replica| {
+            other
+                .leader_state
+                .as_ref()
+                .is_some_and(|leading| epoch < leading.epoch)
+        };
         if partition.replicas.iter().any(newer) {
-            // Another broker already leads in a newer epoch. The old leader will drop these records once it hears of
-            // that.
+            // Another broker already leads in a newer epoch. The old leader will drop these records
+            // once it hears of that.
             self.lost_unreplicated = self.lost_unreplicated.saturating_add(records);
             return;
         }
         let from = to.saturating_sub(records);
-        match partition.unreplicated.last_mut().filter(|last| last.epoch == epoch && last.to == from) {
+        match partition
+            .unreplicated
+            .last_mut()
+            .filter(|last| last.epoch == epoch && last.to == from)
+        {
             Some(last) => last.to = to,
-            None => partition.unreplicated.push(UnreplicatedRange { epoch, from, to }),
+            None => partition
+                .unreplicated
+                .push(UnreplicatedRange { epoch, from, to }),
         }
     }
 
     /// Counts unreplicated records that are missing from the new leader's log.
-    pub(super) fn count_lost_unreplicated(&mut self, index: PartitionIndex, epoch: LeaderEpoch, log: &Log) {
+    pub(super) fn count_lost_unreplicated(
+        &mut self,
+        index: PartitionIndex,
+        epoch: LeaderEpoch,
+        log: &Log,
+    ) {
         let newest = |partition: &&mut Partition| partition.state.leader_epoch == epoch;
-        let Some(partition) = self.partitions.get_mut(index.0).filter(newest) else { return };
+        let Some(partition) = self.partitions.get_mut(index.0).filter(newest) else {
+            return;
+        };
         for range in &mut partition.unreplicated {
-            let kept = log.epoch_end(range.epoch).map_or(range.from, |end| end.clamp(range.from, range.to));
-            self.lost_unreplicated = self.lost_unreplicated.saturating_add(range.to.saturating_sub(kept));
+            let kept = log
+                .epoch_end(range.epoch)
+                .map_or(range.from, |end| end.clamp(range.from, range.to));
+            self.lost_unreplicated = self
+                .lost_unreplicated
+                .saturating_add(range.to.saturating_sub(kept));
             range.to = kept;
         }
         partition.unreplicated.retain(|range| range.from < range.to);
     }
 
-    /// Lets a leader that is about to be killed acknowledge its last records, which no follower will get.
+    /// Lets a leader that is about to be killed acknowledge its last records, which no follower
+    /// will get.
     pub(super) fn acknowledge_last_records(&mut self, id: BrokerId) {
         for index in self.hosted(id) {
-            let per_s = self.partition(index).map_or(0, |partition| partition.write_rate.acks_one_per_s);
+            let per_s = self
+                .partition(index)
+                .map_or(0, |partition| partition.write_rate.acks_one_per_s);
             let records = whole_records(&mut 0, per_s, timing::UNREPLICATED_BEFORE_KILL);
             if records == 0 {
                 continue;
             }
             self.append_writes_until_now(index);
-            let serving = self.partition(index).and_then(|partition| self.writable_leader(partition));
+            let serving = self
+                .partition(index)
+                .and_then(|partition| self.writable_leader(partition));
             if serving.is_none_or(|(leader, _)| leader != id) {
                 continue;
             }
@@ -76,8 +111,17 @@ impl Partition {
         if self.unreplicated.is_empty() {
             return;
         }
-        let Some(replica) = self.replicas.iter().find(|replica| replica.broker == leader) else { return };
-        let has = |range: &UnreplicatedRange| replica.log.epoch_at(range.to.saturating_sub(1)) == Some(range.epoch);
-        self.unreplicated.retain(|range| replica.high_watermark < range.to || !has(range));
+        let Some(replica) = self
+            .replicas
+            .iter()
+            .find(|replica| replica.broker == leader)
+        else {
+            return;
+        };
+        let has = |range: &UnreplicatedRange| {
+            replica.log.epoch_at(range.to.saturating_sub(1)) == Some(range.epoch)
+        };
+        self.unreplicated
+            .retain(|range| replica.high_watermark < range.to || !has(range));
     }
 }

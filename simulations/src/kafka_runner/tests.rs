@@ -1,5 +1,5 @@
-//! Tests the production actuator with a simulated cluster: which checks it makes before a change, and how it reports the
-//! result.
+//! Tests the production actuator with a simulated cluster: which checks it makes before a change,
+//! and how it reports the result.
 
 mod changes;
 
@@ -51,10 +51,20 @@ impl ActuatorTest {
         let actuator = KafkaRunner::new(brokers, PollIntervals::default(), bug);
         actuator.set_role(NodeRole::Leader(TERM));
         let (kafka, now) = (Kafka::new(&plan, 1), plan.start);
-        let mut bench =
-            Self { kafka, now, actuator, coming: Vec::new(), timers: Vec::new(), sent: Vec::new(), operations: 0 };
+        let mut bench = Self {
+            kafka,
+            now,
+            actuator,
+            coming: Vec::new(),
+            timers: Vec::new(),
+            sent: Vec::new(),
+            operations: 0,
+        };
         let client = std::sync::Arc::clone(&bench.actuator.client);
-        bench.actuator.tasks.spawn(0, async move { client.find_brokers().await.ok().and(None) });
+        bench
+            .actuator
+            .tasks
+            .spawn(0, async move { client.find_brokers().await.ok().and(None) });
         bench.give(KafkaRunner::run);
         bench.run(30);
         bench
@@ -62,12 +72,22 @@ impl ActuatorTest {
 
     fn give(&mut self, action: impl FnOnce(&mut KafkaRunner, &mut ProcessContext<'_>)) {
         let mut out = Vec::new();
-        let mut context = ProcessContext::new(NodeId(1), self.now, Clock::new(0), &mut self.kafka, &mut out);
+        let mut context = ProcessContext::new(
+            NodeId(1),
+            self.now,
+            Clock::new(0),
+            &mut self.kafka,
+            &mut out,
+        );
         action(&mut self.actuator, &mut context);
         for one in out {
             match one {
-                ProcessOutput::Schedule(at, ProcessInput::KafkaTimer(call)) => self.timers.push((at, call)),
-                ProcessOutput::CheckEvent(CheckEvent::ChangeRequestSent { request, .. }) => self.sent.push(*request),
+                ProcessOutput::Schedule(at, ProcessInput::KafkaTimer(call)) => {
+                    self.timers.push((at, call))
+                }
+                ProcessOutput::CheckEvent(CheckEvent::ChangeRequestSent { request, .. }) => {
+                    self.sent.push(*request)
+                }
                 other => panic!("{other:?}"),
             }
         }
@@ -83,11 +103,20 @@ impl ActuatorTest {
             self.coming.extend(self.kafka.take_deliveries());
             let delivery = self.coming.iter().map(|delivery| delivery.at).min();
             let timer = self.timers.iter().map(|(at, _)| *at).min();
-            let next = [self.kafka.next_due(), delivery, timer].into_iter().flatten().min();
-            let Some(next) = next.filter(|next| *next <= end) else { break };
+            let next = [self.kafka.next_due(), delivery, timer]
+                .into_iter()
+                .flatten()
+                .min();
+            let Some(next) = next.filter(|next| *next <= end) else {
+                break;
+            };
             self.now = self.now.max(next);
             self.kafka.advance(self.now);
-            if let Some(place) = self.coming.iter().position(|delivery| delivery.at <= self.now) {
+            if let Some(place) = self
+                .coming
+                .iter()
+                .position(|delivery| delivery.at <= self.now)
+            {
                 let delivery = self.coming.remove(place);
                 self.give(|actuator, context| actuator.on_kafka_event(context, delivery));
             } else if let Some(place) = self.timers.iter().position(|(at, _)| *at <= self.now) {
@@ -101,12 +130,19 @@ impl ActuatorTest {
 
     /// Starts a fault and waits until Kafka has fenced the affected brokers.
     fn strike(&mut self, fault: &str) {
-        self.kafka.inject(self.now, &fault.parse().unwrap()).unwrap();
+        self.kafka
+            .inject(self.now, &fault.parse().unwrap())
+            .unwrap();
         self.run(15);
     }
 
     fn apply(&mut self, action: Action, preconditions: Vec<Precondition>) {
-        let step = Step { number: 1, when: StepCondition::Immediately, action, preconditions };
+        let step = Step {
+            number: 1,
+            when: StepCondition::Immediately,
+            action,
+            preconditions,
+        };
         self.operations += 1;
         let operation = OperationId(self.operations);
         self.give(|actuator, context| actuator.apply(context, operation, step, TERM, VALID_FOR));
@@ -133,13 +169,18 @@ impl ActuatorTest {
         assert_eq!(self.views(), [2]);
     }
 
-    /// Returns the number of metadata answers in each read-back that has finished since the last call.
+    /// Returns the number of metadata answers in each read-back that has finished since the last
+    /// call.
     fn views(&mut self) -> Vec<usize> {
         let views = |event: Event| match event {
             Event::ReadBack { result: views, .. } => views.topologies.len(),
             other => panic!("{other:?}"),
         };
-        self.actuator.take_results().into_iter().map(views).collect()
+        self.actuator
+            .take_results()
+            .into_iter()
+            .map(views)
+            .collect()
     }
 
     fn unregister(&mut self) -> StepStatus {
@@ -152,7 +193,12 @@ impl ActuatorTest {
         let truth = self.kafka.truth();
         let moves = truth.partitions().filter_map(|id| {
             let now = truth.partition(id).unwrap();
-            let mut to: Vec<BrokerId> = now.replicas.iter().copied().filter(|broker| *broker != ONE).collect();
+            let mut to: Vec<BrokerId> = now
+                .replicas
+                .iter()
+                .copied()
+                .filter(|broker| *broker != ONE)
+                .collect();
             to.push(ONE);
             if to == now.replicas {
                 to.swap(1, 2);
@@ -167,14 +213,21 @@ impl ActuatorTest {
                 new_leader,
             })
         });
-        Action::RemoveFromIsr { broker: ONE, moves: moves.collect() }
+        Action::RemoveFromIsr {
+            broker: ONE,
+            moves: moves.collect(),
+        }
     }
 
     /// Returns an election that moves a partition to another in-sync replica.
     fn elect(&self, id: PartitionId) -> Action {
         let truth = self.kafka.truth();
         let (now, leader) = (truth.partition(id).unwrap(), truth.leader(id));
-        let first = *now.isr.iter().rfind(|broker| Some(**broker) != leader).unwrap();
+        let first = *now
+            .isr
+            .iter()
+            .rfind(|broker| Some(**broker) != leader)
+            .unwrap();
         let mut to = now.replicas.clone();
         to.sort_by_key(|broker| *broker != first);
         let partitions = [id].into_iter().collect();
@@ -190,7 +243,8 @@ impl ActuatorTest {
         }
     }
 
-    /// Reassigns a partition to broker 4, which is dead, so the reassignment does not finish. Returns the partition.
+    /// Reassigns a partition to broker 4, which is dead, so the reassignment does not finish.
+    /// Returns the partition.
     fn start_reassignment(&mut self) -> PartitionId {
         self.strike("kill b4");
         let truth = self.kafka.truth();
@@ -198,12 +252,18 @@ impl ActuatorTest {
         let theirs = truth.partitions().find(lacks).unwrap();
         let mut replicas = truth.replicas(theirs).unwrap().to_vec();
         replicas.push(FOUR);
-        let orders = vec![Reassignment { partition: theirs, replicas: Some(replicas) }];
+        let orders = vec![Reassignment {
+            partition: theirs,
+            replicas: Some(replicas),
+        }];
         let line = ConnectionId::new(Client::Operator(1), Endpoint::Broker(BrokerId(2)));
         self.kafka.send_request(
             self.now,
             line,
-            Request::Reassign { reassignments: orders, factor_change: ReplicationFactorChange::Allowed },
+            Request::Reassign {
+                reassignments: orders,
+                factor_change: ReplicationFactorChange::Allowed,
+            },
         );
         self.run(2);
         assert_eq!(self.kafka.truth().partition(theirs).unwrap().adding, [FOUR]);
@@ -212,7 +272,10 @@ impl ActuatorTest {
 
     fn touched(&self, id: PartitionId) -> bool {
         self.sent.iter().any(|request| match request {
-            Request::Reassign { reassignments: orders, .. } => orders.iter().any(|order| order.partition == id),
+            Request::Reassign {
+                reassignments: orders,
+                ..
+            } => orders.iter().any(|order| order.partition == id),
             Request::ElectLeaders { partitions, .. } => partitions.contains(&id),
             other => panic!("{other:?}"),
         })
@@ -231,8 +294,15 @@ impl ActuatorTest {
 fn live_broker_is_not_unregistered() {
     for version in [Version::V3_9, Version::V4_3] {
         let mut bench = ActuatorTest::new(version);
-        assert_eq!(bench.unregister(), StepStatus::Refused(StepRefusal::Stale), "{version:?}");
-        assert!(bench.sent.is_empty() && bench.is_registered(), "{version:?}");
+        assert_eq!(
+            bench.unregister(),
+            StepStatus::Refused(StepRefusal::Stale),
+            "{version:?}"
+        );
+        assert!(
+            bench.sent.is_empty() && bench.is_registered(),
+            "{version:?}"
+        );
     }
 }
 
@@ -249,8 +319,16 @@ fn dead_or_hung_broker_is_unregistered() {
         for fault in ["kill b1", "stop b1"] {
             let mut bench = ActuatorTest::new(version);
             bench.strike(fault);
-            assert_eq!(bench.unregister(), step_status(&[], &[]), "{version:?}, {fault}");
-            assert_eq!(bench.sent.last(), Some(&Request::UnregisterBroker(ONE)), "{version:?}, {fault}");
+            assert_eq!(
+                bench.unregister(),
+                step_status(&[], &[]),
+                "{version:?}, {fault}"
+            );
+            assert_eq!(
+                bench.sent.last(),
+                Some(&Request::UnregisterBroker(ONE)),
+                "{version:?}, {fault}"
+            );
             assert!(!bench.is_registered(), "{version:?}, {fault}");
         }
     }
@@ -264,7 +342,11 @@ fn repeated_unregister_sends_nothing_since_kafka_4_0() {
         assert_eq!(bench.unregister(), step_status(&[], &[]), "{version:?}");
         bench.sent.clear();
         assert_eq!(bench.unregister(), step_status(&[], &[]), "{version:?}");
-        assert_eq!(!bench.sent.is_empty(), again, "{version:?}: brokers before 4.0 do not list fenced brokers");
+        assert_eq!(
+            !bench.sent.is_empty(),
+            again,
+            "{version:?}: brokers before 4.0 do not list fenced brokers"
+        );
     }
 }
 
@@ -274,7 +356,10 @@ fn unregister_without_broker_list_sends_nothing() {
     for fault in ["kill b1", "client-cut b2", "client-cut b3", "client-cut b4"] {
         bench.strike(fault);
     }
-    assert_eq!(bench.unregister(), StepStatus::NotSent(NotSentReason::Unreachable));
+    assert_eq!(
+        bench.unregister(),
+        StepStatus::NotSent(NotSentReason::Unreachable)
+    );
     assert!(bench.sent.is_empty() && bench.is_registered());
 }
 
@@ -283,7 +368,10 @@ fn unregister_in_an_old_term_sends_nothing() {
     let mut bench = ActuatorTest::new(Version::V4_3);
     bench.strike("kill b1");
     bench.actuator.set_role(NodeRole::Leaderless(Term(4)));
-    assert_eq!(bench.unregister(), StepStatus::NotSent(NotSentReason::TermChanged));
+    assert_eq!(
+        bench.unregister(),
+        StepStatus::NotSent(NotSentReason::TermChanged)
+    );
     assert!(bench.sent.is_empty() && bench.is_registered());
 }
 
@@ -293,24 +381,45 @@ fn step_of_an_old_term_sends_no_request() {
     bench.actuator.set_role(NodeRole::Leaderless(Term(4)));
     bench.apply(bench.elect(bench.partitions()[0]), Vec::new());
     assert_eq!(bench.actuator.pending_requests(), 0, "no request was sent");
-    assert_eq!(bench.status(), StepStatus::NotSent(NotSentReason::TermChanged));
+    assert_eq!(
+        bench.status(),
+        StepStatus::NotSent(NotSentReason::TermChanged)
+    );
 }
 
 #[test]
 fn removed_broker_leaves_the_isr_but_stays_a_replica() {
     for version in [Version::V3_9, Version::V4_1, Version::V4_3] {
         let mut bench = ActuatorTest::new(version);
-        bench.kafka.inject(bench.now, &"kill b1".parse().unwrap()).unwrap();
+        bench
+            .kafka
+            .inject(bench.now, &"kill b1".parse().unwrap())
+            .unwrap();
         let action = bench.remove();
-        let changed: Vec<PartitionId> = action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
+        let changed: Vec<PartitionId> = action
+            .moves()
+            .iter()
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
         bench.apply(action.clone(), urgent());
         assert_eq!(bench.status(), step_status(&changed, &[]), "{version:?}");
         assert_eq!(bench.sent.len(), 2, "the request and its cancel");
         let truth = bench.kafka.truth();
-        for (one, id) in action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
+        for (one, id) in action
+            .moves()
+            .iter()
+            .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+        {
             let now = truth.partition(id).unwrap();
-            assert_eq!((now.leader, &now.replicas), (Some(one.new_leader), &one.new_replicas), "{version:?}");
-            assert!(!now.isr.contains(&ONE) && now.isr.len() == 2 && now.removing.is_empty(), "{version:?}: {now:?}");
+            assert_eq!(
+                (now.leader, &now.replicas),
+                (Some(one.new_leader), &one.new_replicas),
+                "{version:?}"
+            );
+            assert!(
+                !now.isr.contains(&ONE) && now.isr.len() == 2 && now.removing.is_empty(),
+                "{version:?}: {now:?}"
+            );
         }
     }
 }
@@ -318,9 +427,16 @@ fn removed_broker_leaves_the_isr_but_stays_a_replica() {
 /// Checks that all partitions have the same replicas as in the plan, and will keep them.
 fn assert_replicas_kept(bench: &ActuatorTest, action: &Action) {
     let truth = bench.kafka.truth();
-    for (one, id) in action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
+    for (one, id) in action
+        .moves()
+        .iter()
+        .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+    {
         let now = truth.partition(id).unwrap();
-        assert!(has_same_brokers(&now.replicas, &one.old_replicas) && now.removing.is_empty(), "{id}: {now:?}");
+        assert!(
+            has_same_brokers(&now.replicas, &one.old_replicas) && now.removing.is_empty(),
+            "{id}: {now:?}"
+        );
     }
     assert_eq!(truth.removed_replicas(), []);
 }
@@ -330,7 +446,10 @@ fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
     for version in [Version::V3_9, Version::V4_3] {
         let mut bench = ActuatorTest::new(version);
         for fault in ["metadata-delay b2,b3,b4 20s", "kill b1"] {
-            bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
+            bench
+                .kafka
+                .inject(bench.now, &fault.parse().unwrap())
+                .unwrap();
         }
         let action = bench.remove();
         for time in 1..=3 {
@@ -351,22 +470,38 @@ fn removal_that_starts_a_reassignment_is_cancelled() {
     for bug in [InjectedBug::None, InjectedBug::KeepsRemovals] {
         let mut bench = ActuatorTest::with(Version::V4_3, bug);
         let action = bench.remove();
-        bench.kafka.inject(bench.now, &"metadata-delay b2,b4 20s".parse().unwrap()).unwrap();
-        bench.kafka.inject(bench.now, &"kill b3".parse().unwrap()).unwrap();
+        bench
+            .kafka
+            .inject(bench.now, &"metadata-delay b2,b4 20s".parse().unwrap())
+            .unwrap();
+        bench
+            .kafka
+            .inject(bench.now, &"kill b3".parse().unwrap())
+            .unwrap();
         bench.run(8);
-        bench.kafka.inject(bench.now, &"kill b1".parse().unwrap()).unwrap();
+        bench
+            .kafka
+            .inject(bench.now, &"kill b1".parse().unwrap())
+            .unwrap();
         bench.run(4);
         // Kafka has removed b3 from the ISR, but the other brokers do not show it yet.
         bench.apply(action.clone(), urgent());
         let _ = bench.status();
         for broker in ["kill b3", "kill b1"] {
-            bench.kafka.heal(bench.now, &broker.parse().unwrap()).unwrap();
+            bench
+                .kafka
+                .heal(bench.now, &broker.parse().unwrap())
+                .unwrap();
             bench.run(60);
         }
         if bug == InjectedBug::None {
             assert_replicas_kept(&bench, &action);
         } else {
-            assert_ne!(bench.kafka.truth().removed_replicas(), [], "this test must be able to fail");
+            assert_ne!(
+                bench.kafka.truth().removed_replicas(),
+                [],
+                "this test must be able to fail"
+            );
         }
     }
 }
@@ -387,13 +522,30 @@ fn partition_being_reassigned_is_skipped() {
         let mut bench = ActuatorTest::new(version);
         let reassigning = bench.start_reassignment();
         bench.apply(bench.elect(reassigning), patient());
-        assert_eq!(bench.status(), StepStatus::Refused(StepRefusal::Stale), "{version:?}");
+        assert_eq!(
+            bench.status(),
+            StepStatus::Refused(StepRefusal::Stale),
+            "{version:?}"
+        );
         assert!(bench.sent.is_empty(), "{version:?}");
-        let idle = bench.partitions().into_iter().find(|id| *id != reassigning).unwrap();
-        let moves = [reassigning, idle].map(|id| bench.elect(id).moves().to_vec()).concat();
+        let idle = bench
+            .partitions()
+            .into_iter()
+            .find(|id| *id != reassigning)
+            .unwrap();
+        let moves = [reassigning, idle]
+            .map(|id| bench.elect(id).moves().to_vec())
+            .concat();
         bench.apply(Action::ReorderAndElect { moves }, patient());
-        assert_eq!(bench.status(), step_status(&[idle], &[(StepRefusal::Stale, reassigning)]), "{version:?}");
-        assert!(bench.touched(idle) && !bench.touched(reassigning), "{version:?}");
+        assert_eq!(
+            bench.status(),
+            step_status(&[idle], &[(StepRefusal::Stale, reassigning)]),
+            "{version:?}"
+        );
+        assert!(
+            bench.touched(idle) && !bench.touched(reassigning),
+            "{version:?}"
+        );
     }
 }
 
@@ -404,7 +556,11 @@ fn failover_leaves_out_a_reassignment_that_has_just_begun() {
         let reassigning = bench.start_reassignment();
         bench.apply(bench.elect(reassigning), urgent());
         let _ = bench.status();
-        assert_eq!(bench.touched(reassigning), bug != InjectedBug::None, "{bug:?}");
+        assert_eq!(
+            bench.touched(reassigning),
+            bug != InjectedBug::None,
+            "{bug:?}"
+        );
     }
 }
 
@@ -413,13 +569,21 @@ fn failover_goes_through_a_broker_that_reaches_the_controller() {
     for cut_off in ["b2", "b3", "b4", "b2,b3", "b3,b4"] {
         let mut bench = ActuatorTest::new(Version::V4_3);
         for fault in [&format!("controller-cut {cut_off}"), "kill b1"] {
-            bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
+            bench
+                .kafka
+                .inject(bench.now, &fault.parse().unwrap())
+                .unwrap();
         }
         bench.apply(bench.remove(), urgent());
         bench.run_for(Duration::from_millis(200));
         let results = bench.actuator.take_results();
-        let [Event::StepFinished { result, .. }] = results.as_slice() else { panic!("{cut_off}: {results:?}") };
-        assert!(matches!(result.status, StepStatus::Done { .. }), "{cut_off}: {result:?}");
+        let [Event::StepFinished { result, .. }] = results.as_slice() else {
+            panic!("{cut_off}: {results:?}")
+        };
+        assert!(
+            matches!(result.status, StepStatus::Done { .. }),
+            "{cut_off}: {result:?}"
+        );
     }
 }
 
@@ -428,13 +592,21 @@ fn failover_of_an_unregistered_broker_is_not_sent() {
     let mut bench = ActuatorTest::new(Version::V4_3);
     let action = bench.remove();
     for fault in ["metadata-delay b2,b3,b4 20s", "kill b1"] {
-        bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
+        bench
+            .kafka
+            .inject(bench.now, &fault.parse().unwrap())
+            .unwrap();
     }
     let line = ConnectionId::new(Client::Operator(1), Endpoint::Broker(BrokerId(2)));
-    bench.kafka.send_request(bench.now, line, Request::UnregisterBroker(ONE));
+    bench
+        .kafka
+        .send_request(bench.now, line, Request::UnregisterBroker(ONE));
     bench.run(1);
     bench.apply(action, urgent());
-    assert_eq!(bench.status(), StepStatus::Refused(StepRefusal::InvalidReplicas));
+    assert_eq!(
+        bench.status(),
+        StepStatus::Refused(StepRefusal::InvalidReplicas)
+    );
     assert!(bench.sent.is_empty());
 }
 
@@ -444,7 +616,11 @@ fn responsive_broker_is_asked_first() {
     // b1 is first in the list of brokers. It accepts connections but answers nothing.
     bench.strike("stop b1");
     let id = bench.partitions()[0];
-    assert_ne!(bench.kafka.truth().leader(id), Some(ONE), "b1 would not be asked as the leader");
+    assert_ne!(
+        bench.kafka.truth().leader(id),
+        Some(ONE),
+        "b1 would not be asked as the leader"
+    );
     bench.apply(bench.elect(id), patient());
     bench.run_for(Duration::from_millis(200));
     assert_eq!(bench.status(), step_status(&[id], &[]));
@@ -455,7 +631,10 @@ fn failed_reassignment_lookup_goes_to_the_next_broker() {
     let mut bench = ActuatorTest::new(Version::V4_3);
     let id = bench.partitions()[0];
     // b2 still answers metadata requests, but it cannot forward requests to the controllers.
-    bench.kafka.inject(bench.now, &"controller-cut b2".parse().unwrap()).unwrap();
+    bench
+        .kafka
+        .inject(bench.now, &"controller-cut b2".parse().unwrap())
+        .unwrap();
     bench.apply(bench.elect(id), patient());
     assert_eq!(bench.status(), step_status(&[id], &[]));
 }
@@ -467,7 +646,10 @@ fn step_without_reassignment_list_sends_nothing() {
     bench.strike("kill k101,k102,k103");
     let id = bench.partitions()[0];
     bench.apply(bench.elect(id), patient());
-    assert_eq!(bench.status(), StepStatus::NotSent(NotSentReason::Unreachable));
+    assert_eq!(
+        bench.status(),
+        StepStatus::NotSent(NotSentReason::Unreachable)
+    );
     assert!(bench.sent.is_empty());
 }
 
@@ -488,8 +670,19 @@ fn read_back_timeout_closes_connections() {
     bench.strike("client-freeze b2,b3,b4");
     bench.read_back();
     bench.run_for(READ_BACK_TIMEOUT - READ_BACK_RETRY_DELAY);
-    let waits = |bench: &ActuatorTest| bench.kafka.truth().longest_queues().get(&Client::Node(NodeId(1))).copied();
-    assert_eq!(waits(&bench), Some(1), "a request waits on a frozen connection");
+    let waits = |bench: &ActuatorTest| {
+        bench
+            .kafka
+            .truth()
+            .longest_queues()
+            .get(&Client::Node(NodeId(1)))
+            .copied()
+    };
+    assert_eq!(
+        waits(&bench),
+        Some(1),
+        "a request waits on a frozen connection"
+    );
     bench.run(1);
     assert_eq!(bench.views(), [1]);
     assert_eq!(waits(&bench), Some(0), "the frozen connections are closed");
@@ -505,7 +698,14 @@ fn connection_with_a_waiting_operation_stays_open() {
     bench.read_back();
     // The first read-back has timed out and waits to report. The second still waits for answers.
     bench.run_for(READ_BACK_TIMEOUT - READ_BACK_RETRY_DELAY / 2);
-    bench.kafka.heal(bench.now, &"client-freeze b2,b3,b4".parse().unwrap()).unwrap();
+    bench
+        .kafka
+        .heal(bench.now, &"client-freeze b2,b3,b4".parse().unwrap())
+        .unwrap();
     bench.run_for(READ_BACK_RETRY_DELAY);
-    assert_eq!(bench.views(), [2, 1], "the second finishes before the first is reported");
+    assert_eq!(
+        bench.views(),
+        [2, 1],
+        "the second finishes before the first is reported"
+    );
 }

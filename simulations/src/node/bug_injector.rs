@@ -1,5 +1,5 @@
-//! Injects a bug into a simulated process: it drops, repeats or invents events and effects. The parts of the process
-//! stay unchanged.
+//! Injects a bug into a simulated process: it drops, repeats or invents events and effects. The
+//! parts of the process stay unchanged.
 
 mod events;
 mod records;
@@ -49,7 +49,8 @@ pub(super) struct BugInjector {
     injected_events: Vec<Event>,
 }
 
-/// A step that was sent too early. When the controller asks for it, it gets the result of the early operation.
+/// A step that was sent too early. When the controller asks for it, it gets the result of the early
+/// operation.
 #[derive(Debug)]
 struct EarlyStep {
     step: Step,
@@ -60,7 +61,12 @@ struct EarlyStep {
 
 impl BugInjector {
     pub(super) fn new(bug: InjectedBug, me: NodeId, voters: BTreeSet<NodeId>) -> Self {
-        Self { bug, me, voters, ..Self::default() }
+        Self {
+            bug,
+            me,
+            voters,
+            ..Self::default()
+        }
     }
 
     pub(super) fn is_disabled(&self) -> bool {
@@ -73,22 +79,33 @@ impl BugInjector {
     }
 
     pub(super) fn alter_prompt(&self, prompt: String) -> String {
-        if self.bug == InjectedBug::TopicNamesInPrompts { format!("{prompt} {}", self.topic_names) } else { prompt }
+        if self.bug == InjectedBug::TopicNamesInPrompts {
+            format!("{prompt} {}", self.topic_names)
+        } else {
+            prompt
+        }
     }
 
     pub(super) fn take_injected_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.injected_events)
     }
 
-    /// Returns the state that a node continues with after a change of leader, if the bug makes it forget something.
+    /// Returns the state that a node continues with after a change of leader, if the bug makes it
+    /// forget something.
     pub(super) fn forget_state(&self, role: NodeRole, state: &State) -> Option<State> {
         if matches!(role, NodeRole::Leaderless(_)) {
             return None;
         }
         let mut state = state.clone();
         match self.bug {
-            InjectedBug::ForgetsCoolDowns => state.brokers.values_mut().for_each(|record| record.cool_down = None),
-            InjectedBug::ForgetsSuspicions => state.brokers.values_mut().for_each(|record| record.suspicions.clear()),
+            InjectedBug::ForgetsCoolDowns => state
+                .brokers
+                .values_mut()
+                .for_each(|record| record.cool_down = None),
+            InjectedBug::ForgetsSuspicions => state
+                .brokers
+                .values_mut()
+                .for_each(|record| record.suspicions.clear()),
             InjectedBug::ForgetsIntents => state.intents.clear(),
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,
@@ -96,7 +113,12 @@ impl BugInjector {
         Some(state)
     }
 
-    pub(super) fn alter_effects(&mut self, effects: Vec<Effect>, role: NodeRole, now: Timestamp) -> Vec<Effect> {
+    pub(super) fn alter_effects(
+        &mut self,
+        effects: Vec<Effect>,
+        role: NodeRole,
+        now: Timestamp,
+    ) -> Vec<Effect> {
         let term = match role {
             NodeRole::Leader(term) => Some(term),
             NodeRole::Follower { .. } | NodeRole::Leaderless(_) => None,
@@ -108,7 +130,12 @@ impl BugInjector {
         for effect in effects {
             match effect {
                 Effect::Propose(entries) => self.alter_proposal(entries, term, now, &mut altered),
-                Effect::Apply { operation, step, term, within } => {
+                Effect::Apply {
+                    operation,
+                    step,
+                    term,
+                    within,
+                } => {
                     self.alter_apply(operation, *step, term, within, &mut altered);
                 }
                 Effect::StoreRecord(kept) => {
@@ -126,7 +153,10 @@ impl BugInjector {
                     altered.push(Effect::Notify(Some(alerts)));
                 }
                 Effect::Notify(Some(alerts)) if self.bug == InjectedBug::RepeatsAlerts => {
-                    altered.extend([Effect::Notify(Some(Vec::new())), Effect::Notify(Some(alerts))]);
+                    altered.extend([
+                        Effect::Notify(Some(Vec::new())),
+                        Effect::Notify(Some(alerts)),
+                    ]);
                 }
                 other => altered.push(other),
             }
@@ -134,12 +164,21 @@ impl BugInjector {
         altered
     }
 
-    fn alter_proposal(&mut self, entries: Vec<Vec<u8>>, term: Option<Term>, now: Timestamp, altered: &mut Vec<Effect>) {
+    fn alter_proposal(
+        &mut self,
+        entries: Vec<Vec<u8>>,
+        term: Option<Term>,
+        now: Timestamp,
+        altered: &mut Vec<Effect>,
+    ) {
         let records = records::decode(&entries);
         if self.bug == InjectedBug::ActsBeforeCommit
             && let Some(term) = term
         {
-            let actions = records.iter().filter_map(intent_plan).map(|(plan, _)| plan.clone());
+            let actions = records
+                .iter()
+                .filter_map(intent_plan)
+                .map(|(plan, _)| plan.clone());
             for plan in actions.collect::<Vec<_>>() {
                 self.inject_steps(&plan, term, altered);
             }
@@ -150,11 +189,13 @@ impl BugInjector {
         match self.bug {
             InjectedBug::NoOutcomes if outcome => {}
             InjectedBug::NeverCloses if closed => {}
-            InjectedBug::LateOutcomes if outcome => {
-                self.delayed_proposals.push_back((now.plus(OUTCOME_DELAY), entries))
-            }
+            InjectedBug::LateOutcomes if outcome => self
+                .delayed_proposals
+                .push_back((now.plus(OUTCOME_DELAY), entries)),
             injected => {
-                altered.push(Effect::Propose(records::alter_records(injected, records).unwrap_or(entries)));
+                altered.push(Effect::Propose(
+                    records::alter_records(injected, records).unwrap_or(entries),
+                ));
             }
         }
     }
@@ -172,25 +213,55 @@ impl BugInjector {
             return self.answer_early_step();
         }
         if self.bug == InjectedBug::KeepsThrottles && removes_throttle(&step.action) {
-            let status = StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() };
-            let result = StepResult { status, message: None, kafka_message: None, open_request: None };
-            return self.injected_events.push(Event::StepFinished { operation, result });
+            let status = StepStatus::Done {
+                applied: PartitionSet::default(),
+                refused: Vec::new(),
+            };
+            let result = StepResult {
+                status,
+                message: None,
+                kafka_message: None,
+                open_request: None,
+            };
+            return self
+                .injected_events
+                .push(Event::StepFinished { operation, result });
         }
-        let within = if self.bug == InjectedBug::OverlongLease { OVERLONG_LEASE } else { within };
-        let sent = |operation, step: &Step| Effect::Apply { operation, step: Box::new(step.clone()), term, within };
+        let within = if self.bug == InjectedBug::OverlongLease {
+            OVERLONG_LEASE
+        } else {
+            within
+        };
+        let sent = |operation, step: &Step| Effect::Apply {
+            operation,
+            step: Box::new(step.clone()),
+            term,
+            within,
+        };
         altered.push(sent(operation, &step));
         match self.bug {
             InjectedBug::ActsTwice => altered.push(sent(self.next_operation_id(), &step)),
             InjectedBug::SkipsVerification => {
-                let steps = self.last_intent.as_ref().and_then(intent_plan).map(|(plan, _)| plan.steps.clone());
-                let next = steps.into_iter().flatten().find(|later| step.number < later.number);
-                if let Some(next) =
-                    next.filter(|next| next.when == StepCondition::AfterPreviousStep && self.early_step.is_none())
-                {
+                let steps = self
+                    .last_intent
+                    .as_ref()
+                    .and_then(intent_plan)
+                    .map(|(plan, _)| plan.steps.clone());
+                let next = steps
+                    .into_iter()
+                    .flatten()
+                    .find(|later| step.number < later.number);
+                if let Some(next) = next.filter(|next| {
+                    next.when == StepCondition::AfterPreviousStep && self.early_step.is_none()
+                }) {
                     let operation = self.next_operation_id();
                     altered.push(sent(operation, &next));
-                    self.early_step =
-                        Some(EarlyStep { step: next, operation_id: operation, result: None, requested_as: None });
+                    self.early_step = Some(EarlyStep {
+                        step: next,
+                        operation_id: operation,
+                        result: None,
+                        requested_as: None,
+                    });
                 }
             }
             _ => {}
@@ -199,12 +270,18 @@ impl BugInjector {
 
     /// Reports the result of the early step once the controller has asked for it.
     fn answer_early_step(&mut self) {
-        let is_answered =
-            self.early_step.as_ref().is_some_and(|early| early.requested_as.is_some() && early.result.is_some());
-        if let Some(EarlyStep { requested_as: Some(operation), result: Some(result), .. }) =
-            self.early_step.take_if(|_| is_answered)
+        let is_answered = self
+            .early_step
+            .as_ref()
+            .is_some_and(|early| early.requested_as.is_some() && early.result.is_some());
+        if let Some(EarlyStep {
+            requested_as: Some(operation),
+            result: Some(result),
+            ..
+        }) = self.early_step.take_if(|_| is_answered)
         {
-            self.injected_events.push(Event::StepFinished { operation, result });
+            self.injected_events
+                .push(Event::StepFinished { operation, result });
         }
     }
 
@@ -212,23 +289,47 @@ impl BugInjector {
         if intent_plan(record).is_some() {
             self.last_intent = Some(record.clone());
         }
-        let Body::Outcome(outcome) = &record.body else { return };
+        let Body::Outcome(outcome) = &record.body else {
+            return;
+        };
         let again = self.bug == InjectedBug::RepeatsPlans
             && outcome.status == OutcomeStatus::Done
             && self.repeats < REPEATS_MAX;
-        let Some(last) = self.last_intent.as_ref().filter(|_| again && term == Some(record.term)) else { return };
-        let found = intent_plan(last)
-            .is_some_and(|(plan, digest)| digest == outcome.plan && matches!(plan.origin, Origin::Finding { .. }));
+        let Some(last) = self
+            .last_intent
+            .as_ref()
+            .filter(|_| again && term == Some(record.term))
+        else {
+            return;
+        };
+        let found = intent_plan(last).is_some_and(|(plan, digest)| {
+            digest == outcome.plan && matches!(plan.origin, Origin::Finding { .. })
+        });
         if found {
             self.repeats = self.repeats.saturating_add(1);
-            altered.extend(records::encode(&Record { at: record.at, ..last.clone() }).map(Effect::Propose));
+            altered.extend(
+                records::encode(&Record {
+                    at: record.at,
+                    ..last.clone()
+                })
+                .map(Effect::Propose),
+            );
         }
     }
 
     fn inject_steps(&mut self, plan: &Plan, term: Term, altered: &mut Vec<Effect>) {
-        for step in plan.steps.iter().filter(|step| step.when == StepCondition::Immediately) {
+        for step in plan
+            .steps
+            .iter()
+            .filter(|step| step.when == StepCondition::Immediately)
+        {
             let (operation, step) = (self.next_operation_id(), Box::new(step.clone()));
-            altered.push(Effect::Apply { operation, step, term, within: INJECTED_LEASE });
+            altered.push(Effect::Apply {
+                operation,
+                step,
+                term,
+                within: INJECTED_LEASE,
+            });
         }
     }
 
@@ -243,18 +344,31 @@ impl BugInjector {
             return Vec::new();
         }
         let others = self.voters.iter().filter(|node| **node != self.me);
-        others.map(|node| Event::Reported { from: *node, report: report.clone() }).collect()
+        others
+            .map(|node| Event::Reported {
+                from: *node,
+                report: report.clone(),
+            })
+            .collect()
     }
 }
 
 fn removes_throttle(action: &Action) -> bool {
-    let Action::Change(ChangeStep::ChangeSettings { settings }) = action else { return false };
-    settings.iter().any(|setting| setting.to.is_none() && setting.name.contains(".throttled."))
+    let Action::Change(ChangeStep::ChangeSettings { settings }) = action else {
+        return false;
+    };
+    settings
+        .iter()
+        .any(|setting| setting.to.is_none() && setting.name.contains(".throttled."))
 }
 
 fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::plan::PlanDigest)> {
-    let Body::Decided(decision) = &record.body else { return None };
-    let DecidedAction::Act { .. } = decision.verdict else { return None };
+    let Body::Decided(decision) = &record.body else {
+        return None;
+    };
+    let DecidedAction::Act { .. } = decision.verdict else {
+        return None;
+    };
     decision.plan.as_ref().zip(decision.plan_digest)
 }
 

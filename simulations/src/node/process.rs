@@ -26,14 +26,18 @@ use tanist_model::time::Timestamp;
 use super::NodeSetup;
 use super::bug_injector::BugInjector;
 
-/// How often a leader compares the Raft members with the settings, in Raft ticks. Equals one second.
+/// How often a leader compares the Raft members with the settings, in Raft ticks. Equals one
+/// second.
 const MEMBER_CHECK_TICKS: u32 = 20;
 
 /// How often the audit store is synced. The Raft log can be cut up to there.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The defaults of the settings that answers depend on.
-const ANSWER_SETTINGS: AnswerSettings = AnswerSettings { log_end_age_max: Duration::from_secs(12), replicas_min: 3 };
+const ANSWER_SETTINGS: AnswerSettings = AnswerSettings {
+    log_end_age_max: Duration::from_secs(12),
+    replicas_min: 3,
+};
 
 pub(crate) struct Process {
     pub(crate) peer: Peer,
@@ -77,7 +81,10 @@ impl Process {
         first: Vec<Output>,
         context: &mut ProcessContext<'_>,
     ) -> Self {
-        let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
+        let intervals = PollIntervals {
+            ping_timeout: setup.policy.detect.timeout_max(),
+            ..PollIntervals::default()
+        };
         let mut process = Self {
             peer,
             controller,
@@ -113,30 +120,47 @@ impl Process {
             ProcessInput::RaftTick => self.raft_tick(context),
             ProcessInput::ControllerTick => self.tick(context),
             ProcessInput::Frame(from, Frame::Raft(message)) => {
-                self.queue.push_back(QueuedInput::Raft(Input::Message { from, message }));
+                self.queue
+                    .push_back(QueuedInput::Raft(Input::Message { from, message }));
             }
-            ProcessInput::Frame(from, Frame::NonRaft(message)) => {
-                self.queue.push_back(QueuedInput::PeerMessage(from, *message))
-            }
-            ProcessInput::LinkDown(node) => self.queue.push_back(QueuedInput::Raft(Input::PeerUnreachable(node))),
+            ProcessInput::Frame(from, Frame::NonRaft(message)) => self
+                .queue
+                .push_back(QueuedInput::PeerMessage(from, *message)),
+            ProcessInput::LinkDown(node) => self
+                .queue
+                .push_back(QueuedInput::Raft(Input::PeerUnreachable(node))),
             ProcessInput::DiskDone(token, took) => {
                 self.local_timing.record_sync(took);
-                self.queue.push_back(QueuedInput::Raft(Input::Persisted(token)));
+                self.queue
+                    .push_back(QueuedInput::Raft(Input::Persisted(token)));
             }
-            ProcessInput::DiskFailed => self.exit_reason = Some("the Raft log cannot be written".to_owned()),
+            ProcessInput::DiskFailed => {
+                self.exit_reason = Some("the Raft log cannot be written".to_owned())
+            }
             ProcessInput::KafkaEvent(delivery) => self.kafka.on_kafka_event(context, *delivery),
             ProcessInput::KafkaTimer(timer) => self.kafka.on_timer(context, timer),
             ProcessInput::Reviewed(incident, plan, review) => {
-                self.queue.push_back(QueuedInput::Controller(Event::Reviewed { incident, plan, review }));
+                self.queue
+                    .push_back(QueuedInput::Controller(Event::Reviewed {
+                        incident,
+                        plan,
+                        review,
+                    }));
             }
-            ProcessInput::PauseFile(file) => self.queue.push_back(QueuedInput::Controller(Event::PauseFile(file))),
+            ProcessInput::PauseFile(file) => self
+                .queue
+                .push_back(QueuedInput::Controller(Event::PauseFile(file))),
             ProcessInput::OperatorRequest(ticket, request) => {
-                let routed = self.router.request(self.controller.role(), ticket, *request);
+                let routed = self
+                    .router
+                    .request(self.controller.role(), ticket, *request);
                 self.carry_out(context, routed);
             }
             ProcessInput::Checkpoint => {
                 context.schedule(CHECKPOINT_INTERVAL, ProcessInput::Checkpoint);
-                self.queue.push_back(QueuedInput::Raft(Input::Compact { up_to: self.recorded_index }));
+                self.queue.push_back(QueuedInput::Raft(Input::Compact {
+                    up_to: self.recorded_index,
+                }));
             }
         }
         self.drain_queue(context);
@@ -152,13 +176,19 @@ impl Process {
     }
 
     fn update_members(&mut self) {
-        if !matches!(self.controller.role(), NodeRole::Leader(_)) || !self.bug_injector.updates_members() {
+        if !matches!(self.controller.role(), NodeRole::Leader(_))
+            || !self.bug_injector.updates_members()
+        {
             return;
         }
         if let Some(change) = next_change(&self.peer.status().members, &self.voters) {
             self.last_token = self.last_token.wrapping_add(1);
             self.member_change = Some(self.last_token);
-            self.queue.push_back(QueuedInput::Raft(Input::ChangeMembers { token: self.last_token, change }));
+            self.queue
+                .push_back(QueuedInput::Raft(Input::ChangeMembers {
+                    token: self.last_token,
+                    change,
+                }));
         }
     }
 
@@ -167,8 +197,12 @@ impl Process {
         let timings = self.local_timing.record_tick(now);
         context.schedule(TICK_INTERVAL, ProcessInput::ControllerTick);
         self.kafka.expire_calls(context);
-        let observation = Observation { at: now, fact: Fact::LocalHealth(timings) };
-        self.queue.push_back(QueuedInput::Controller(Event::Observed(observation)));
+        let observation = Observation {
+            at: now,
+            fact: Fact::LocalHealth(timings),
+        };
+        self.queue
+            .push_back(QueuedInput::Controller(Event::Observed(observation)));
         self.queue.push_back(QueuedInput::Controller(Event::Tick));
     }
 
@@ -183,16 +217,24 @@ impl Process {
             let facts = std::mem::take(&mut context.facts);
             for fact in facts {
                 let observation = Observation { at, fact };
-                self.monitor.iter().for_each(|monitor| monitor.with(|monitor| monitor.note(&observation)));
-                self.queue.push_back(QueuedInput::Controller(Event::Observed(observation)));
+                self.monitor
+                    .iter()
+                    .for_each(|monitor| monitor.with(|monitor| monitor.note(&observation)));
+                self.queue
+                    .push_back(QueuedInput::Controller(Event::Observed(observation)));
             }
             for done in self.kafka.take_results() {
                 if let Event::StepFinished { operation, result } = &done {
-                    context.notify_checks(CheckEvent::StepFinished(*operation, Box::new(result.status.clone())));
+                    context.notify_checks(CheckEvent::StepFinished(
+                        *operation,
+                        Box::new(result.status.clone()),
+                    ));
                 }
                 self.queue.push_back(QueuedInput::Controller(done));
             }
-            let Some(next) = self.queue.pop_front() else { break };
+            let Some(next) = self.queue.pop_front() else {
+                break;
+            };
             match next {
                 QueuedInput::Raft(input) => {
                     let outputs = self.peer.step(input);
@@ -233,29 +275,35 @@ impl Process {
     fn apply_raft_outputs(&mut self, context: &mut ProcessContext<'_>, outputs: Vec<Output>) {
         for output in outputs {
             match output {
-                Output::Send { to, message } => {
-                    context.outputs.push(ProcessOutput::Send(to, Frame::Raft(Box::new(message))))
-                }
+                Output::Send { to, message } => context
+                    .outputs
+                    .push(ProcessOutput::Send(to, Frame::Raft(Box::new(message)))),
                 Output::Persist(persist) => context.outputs.push(ProcessOutput::Persist(persist)),
                 Output::Committed(committed) => {
                     for record in committed.records {
                         let (index, entry) = (record.index, record.bytes.to_vec());
-                        self.queue.push_back(QueuedInput::Controller(Event::Committed { index, entry }));
+                        self.queue
+                            .push_back(QueuedInput::Controller(Event::Committed { index, entry }));
                         self.queue.push_back(QueuedInput::RecordCommitted);
                     }
                 }
                 // The leader proposes the member change again later. No record is lost.
                 Output::Dropped { token, .. } if self.member_change == Some(token) => {}
-                Output::Dropped { .. } => self.queue.push_back(QueuedInput::Controller(Event::ProposalDropped)),
+                Output::Dropped { .. } => self
+                    .queue
+                    .push_back(QueuedInput::Controller(Event::ProposalDropped)),
                 Output::LeadershipChanged(place) => {
                     let role = place.to_node_role(self.controller.me());
-                    self.queue.push_back(QueuedInput::Controller(Event::Role(role)));
+                    self.queue
+                        .push_back(QueuedInput::Controller(Event::Role(role)));
                 }
                 Output::InstallSnapshot { state, .. } if state.is_empty() => {}
-                Output::InstallSnapshot { state, .. } => {
-                    self.queue.push_back(QueuedInput::InstallSnapshot(state.to_vec()))
+                Output::InstallSnapshot { state, .. } => self
+                    .queue
+                    .push_back(QueuedInput::InstallSnapshot(state.to_vec())),
+                Output::NeedSnapshot { applied } => {
+                    self.queue.push_back(QueuedInput::EncodeSnapshot(applied))
                 }
-                Output::NeedSnapshot { applied } => self.queue.push_back(QueuedInput::EncodeSnapshot(applied)),
                 Output::Faulted(fault) => self.exit_reason = Some(fault.to_string()),
                 Output::SnapshotTooLarge { bytes, .. } => {
                     context.notify_checks(CheckEvent::Warning(format!(
@@ -272,7 +320,10 @@ impl Process {
             context.notify_checks(CheckEvent::RoleChanged(*role));
             self.kafka.set_role(*role);
             self.router.set_role(*role);
-            if let Some(state) = self.bug_injector.forget_state(*role, self.controller.state()) {
+            if let Some(state) = self
+                .bug_injector
+                .forget_state(*role, self.controller.state())
+            {
                 let effects = self.controller.install_state(state);
                 self.apply_effects(context, effects);
             }
@@ -281,8 +332,15 @@ impl Process {
         if self.bug_injector.is_disabled() {
             return self.apply_effects(context, effects);
         }
-        let effects = self.bug_injector.alter_effects(effects, self.controller.role(), context.now());
-        self.queue.extend(self.bug_injector.take_injected_events().into_iter().map(QueuedInput::Injected));
+        let effects =
+            self.bug_injector
+                .alter_effects(effects, self.controller.role(), context.now());
+        self.queue.extend(
+            self.bug_injector
+                .take_injected_events()
+                .into_iter()
+                .map(QueuedInput::Injected),
+        );
         self.apply_effects(context, effects);
     }
 
@@ -290,34 +348,66 @@ impl Process {
         for effect in effects {
             match effect {
                 Effect::Propose(entries) => {
-                    self.queue.push_back(QueuedInput::Propose(RaftProposal::batch(entries, &mut self.last_token)));
+                    self.queue
+                        .push_back(QueuedInput::Propose(RaftProposal::batch(
+                            entries,
+                            &mut self.last_token,
+                        )));
                 }
                 Effect::StoreRecord(kept) => {
                     self.recorded_index = kept.raft_index;
-                    self.monitor.iter().for_each(|monitor| monitor.with(|monitor| monitor.note_record(&kept.record)));
+                    self.monitor.iter().for_each(|monitor| {
+                        monitor.with(|monitor| monitor.note_record(&kept.record))
+                    });
                     context.notify_checks(CheckEvent::RecordCommitted(kept));
                 }
                 Effect::Probe(request) => self.probe_now(context, request),
                 Effect::Send { to, message } => {
                     if let PeerMessage::Report(report) = &message {
-                        self.queue
-                            .extend(self.bug_injector.fake_reports(report).into_iter().map(QueuedInput::Injected));
+                        self.queue.extend(
+                            self.bug_injector
+                                .fake_reports(report)
+                                .into_iter()
+                                .map(QueuedInput::Injected),
+                        );
                     }
                     self.carry_out(context, Routed::Send { to, message });
                 }
-                Effect::Apply { operation, step, term, within } => {
-                    context.notify_checks(CheckEvent::StepStarted { operation, step: step.clone(), term, within });
+                Effect::Apply {
+                    operation,
+                    step,
+                    term,
+                    within,
+                } => {
+                    context.notify_checks(CheckEvent::StepStarted {
+                        operation,
+                        step: step.clone(),
+                        term,
+                        within,
+                    });
                     self.kafka.apply(context, operation, *step, term, within);
                 }
                 // A plan is ready at once, because a simulated process needs no time.
-                Effect::Plan(job) => self.queue.push_back(QueuedInput::Controller(job.run().into())),
-                Effect::ReadBack { operation, excluded } => self.kafka.read_back(context, operation, excluded),
-                Effect::TransferLeadership { to } => {
-                    self.queue.push_back(QueuedInput::Raft(Input::TransferLeadership { to }))
-                }
-                Effect::RequestReview { incident, plan, brief, .. } => {
+                Effect::Plan(job) => self
+                    .queue
+                    .push_back(QueuedInput::Controller(job.run().into())),
+                Effect::ReadBack {
+                    operation,
+                    excluded,
+                } => self.kafka.read_back(context, operation, excluded),
+                Effect::TransferLeadership { to } => self
+                    .queue
+                    .push_back(QueuedInput::Raft(Input::TransferLeadership { to })),
+                Effect::RequestReview {
+                    incident,
+                    plan,
+                    brief,
+                    ..
+                } => {
                     let prompt = self.bug_injector.alter_prompt(user_message(&brief));
-                    context.outputs.push(ProcessOutput::RequestReview(incident, plan, brief, prompt));
+                    context
+                        .outputs
+                        .push(ProcessOutput::RequestReview(incident, plan, brief, prompt));
                 }
                 Effect::Answer { ticket, answer } => self.answer(context, ticket, answer),
                 Effect::Notify(alerts) => context.notify_checks(CheckEvent::Notified(alerts)),
@@ -339,7 +429,11 @@ impl Process {
 
     fn encode_snapshot(&mut self, index: RaftIndex) {
         if let Ok(bytes) = self.controller.state().encode_snapshot() {
-            self.queue.push_back(QueuedInput::Raft(Input::SnapshotTaken { index, state: Bytes::from(bytes) }));
+            self.queue
+                .push_back(QueuedInput::Raft(Input::SnapshotTaken {
+                    index,
+                    state: Bytes::from(bytes),
+                }));
         }
     }
 
@@ -348,23 +442,39 @@ impl Process {
             Routed::Event(event) => self.queue.push_back(QueuedInput::Controller(event)),
             Routed::AskMonitor { ticket, request } => self.ask_monitor(context, ticket, request),
             Routed::Send { to, message } => {
-                context.outputs.push(ProcessOutput::Send(to, Frame::NonRaft(Box::new(message))));
+                context
+                    .outputs
+                    .push(ProcessOutput::Send(to, Frame::NonRaft(Box::new(message))));
             }
-            Routed::Answer { client, answer } => context.outputs.push(ProcessOutput::Answer(client, answer)),
+            Routed::Answer { client, answer } => {
+                context.outputs.push(ProcessOutput::Answer(client, answer))
+            }
             Routed::Ping(broker) => self.probe_now(context, ProbeRequest::Ping(broker)),
             // Simulated alerts have no receivers.
             Routed::SentAlerts(_) => {}
         }
     }
 
-    fn ask_monitor(&mut self, context: &mut ProcessContext<'_>, ticket: u64, request: OperatorRequest) {
+    fn ask_monitor(
+        &mut self,
+        context: &mut ProcessContext<'_>,
+        ticket: u64,
+        request: OperatorRequest,
+    ) {
         if self.monitor.is_none() {
-            return self.queue.push_back(QueuedInput::Controller(Event::OperatorAsked { ticket, request }));
+            return self
+                .queue
+                .push_back(QueuedInput::Controller(Event::OperatorAsked {
+                    ticket,
+                    request,
+                }));
         }
         let answer = match (self.status(context), &self.monitor) {
             (Some(status), Some(monitor)) => {
                 let now = context.now();
-                monitor.with(|monitor| monitor.answer(&request.body, &status, Timestamp(0), now, ANSWER_SETTINGS))
+                monitor.with(|monitor| {
+                    monitor.answer(&request.body, &status, Timestamp(0), now, ANSWER_SETTINGS)
+                })
             }
             _ => OperatorResponse::OutcomeUnknown,
         };
@@ -373,14 +483,24 @@ impl Process {
 
     /// Returns the controller's status.
     fn status(&mut self, context: &mut ProcessContext<'_>) -> Option<Box<StatusView>> {
-        let request =
-            OperatorRequest { id: RequestId(0), by: Person("simulator".to_owned()), body: RequestBody::Status };
+        let request = OperatorRequest {
+            id: RequestId(0),
+            by: Person("simulator".to_owned()),
+            body: RequestBody::Status,
+        };
         let mut status = None;
         let mut others = Vec::new();
-        for effect in self.controller.step(context.controller_time(), Event::OperatorAsked { ticket: 0, request }) {
+        for effect in self.controller.step(
+            context.controller_time(),
+            Event::OperatorAsked { ticket: 0, request },
+        ) {
             match effect {
                 Effect::Answer { ticket: 0, answer } => {
-                    status = if let OperatorResponse::Status(view) = *answer { Some(view) } else { None };
+                    status = if let OperatorResponse::Status(view) = *answer {
+                        Some(view)
+                    } else {
+                        None
+                    };
                 }
                 other => others.push(other),
             }
@@ -391,21 +511,35 @@ impl Process {
 
     /// Adds what clients feel now, as the request handler of a real node does.
     fn add_impacts(&mut self, context: &mut ProcessContext<'_>, answer: &mut OperatorResponse) {
-        if self.monitor.is_none() || !matches!(answer, OperatorResponse::Status(_) | OperatorResponse::Advice(_)) {
+        if self.monitor.is_none()
+            || !matches!(
+                answer,
+                OperatorResponse::Status(_) | OperatorResponse::Advice(_)
+            )
+        {
             return;
         }
-        let (Some(mut status), Some(monitor)) = (self.status(context), &self.monitor) else { return };
+        let (Some(mut status), Some(monitor)) = (self.status(context), &self.monitor) else {
+            return;
+        };
         monitor.with(|monitor| monitor.complete_status(&mut status, None, context.now()));
         match answer {
             OperatorResponse::Status(view) => *view = status,
             OperatorResponse::Advice(view) => {
-                monitor.with(|monitor| monitor.complete_advice(view, &status, context.now(), ANSWER_SETTINGS));
+                monitor.with(|monitor| {
+                    monitor.complete_advice(view, &status, context.now(), ANSWER_SETTINGS)
+                });
             }
             _ => {}
         }
     }
 
-    fn answer(&mut self, context: &mut ProcessContext<'_>, ticket: u64, mut answer: Box<OperatorResponse>) {
+    fn answer(
+        &mut self,
+        context: &mut ProcessContext<'_>,
+        ticket: u64,
+        mut answer: Box<OperatorResponse>,
+    ) {
         self.add_impacts(context, &mut answer);
         if let Some(routed) = self.router.answer(ticket, answer) {
             self.carry_out(context, routed);

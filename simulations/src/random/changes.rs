@@ -1,4 +1,5 @@
-//! Changes that people request in some of the random simulations, often with a fault while Kafka copies data.
+//! Changes that people request in some of the random simulations, often with a fault while Kafka
+//! copies data.
 //!
 //! They use their own stream of random numbers, so that the other episodes of a seed stay the same.
 
@@ -15,8 +16,8 @@ use super::episodes::{Episode, kafka_fault, node_fault};
 
 const CHANGES_PERMILLE: u64 = 400;
 
-/// acks=all records per second for each partition. With the higher number, there is so much data that Tanist limits the
-/// copies, but the simulation takes several times as long.
+/// acks=all records per second for each partition. With the higher number, there is so much data
+/// that Tanist limits the copies, but the simulation takes several times as long.
 const WRITES: u32 = 20;
 const MANY_WRITES: u32 = 2_000;
 const MANY_WRITES_PERMILLE: u64 = 100;
@@ -43,22 +44,32 @@ const FOLLOW_UP_PERMILLE: u64 = 400;
 /// Returns how many records producers write per second.
 pub(super) fn draw_writes(plan: &RandomWorld) -> u32 {
     let mut rng = SimRng::for_purpose(plan.seed, "written data");
-    if has_changes(plan) && rng.true_with_permille(MANY_WRITES_PERMILLE) { MANY_WRITES } else { WRITES }
+    if has_changes(plan) && rng.true_with_permille(MANY_WRITES_PERMILLE) {
+        MANY_WRITES
+    } else {
+        WRITES
+    }
 }
 
 fn has_changes(plan: &RandomWorld) -> bool {
-    SimRng::for_purpose(plan.seed, "whether people request changes").true_with_permille(CHANGES_PERMILLE)
+    SimRng::for_purpose(plan.seed, "whether people request changes")
+        .true_with_permille(CHANGES_PERMILLE)
 }
 
 pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
-    let (mut rng, mut episodes, mut drained) = (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
+    let (mut rng, mut episodes, mut drained) =
+        (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
     if !has_changes(plan) {
         return episodes;
     }
     if draw_writes(plan) == WRITES {
         let throttle = |limit| Command::ExternalChange(ExternalChange::Throttle(limit));
         let begin = throttle(Some(THROTTLE_BYTES_PER_S));
-        episodes.push(Episode { at: Duration::ZERO, begin, end: Some((plan.span, vec![throttle(None)])) });
+        episodes.push(Episode {
+            at: Duration::ZERO,
+            begin,
+            end: Some((plan.span, vec![throttle(None)])),
+        });
     }
     let mut at = Duration::ZERO;
     loop {
@@ -68,7 +79,12 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
             return episodes;
         }
         let request = draw_request(&mut rng, plan, &mut drained);
-        episodes.push(pair(&mut rng, at, approved_at, [request, ChangeAction::Approve]));
+        episodes.push(pair(
+            &mut rng,
+            at,
+            approved_at,
+            [request, ChangeAction::Approve],
+        ));
         if rng.true_with_permille(FAULT_PERMILLE)
             && let Some((begin, lasts)) = draw_interruption(&mut rng, plan, approved_at)
         {
@@ -92,8 +108,13 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     }
 }
 
-/// Returns when something else begins soon after an approval, and how long it lasts. `None` if the faults end before.
-fn draw_interruption(rng: &mut SimRng, plan: &RandomWorld, approved_at: Duration) -> Option<(Duration, Duration)> {
+/// Returns when something else begins soon after an approval, and how long it lasts. `None` if the
+/// faults end before.
+fn draw_interruption(
+    rng: &mut SimRng,
+    plan: &RandomWorld,
+    approved_at: Duration,
+) -> Option<(Duration, Duration)> {
     let begin = approved_at.saturating_add(truncate_to_ms(rng.duration_in(INTERRUPTED_AFTER)));
     let lasts = truncate_to_ms(rng.duration_in(INTERRUPTION)).min(plan.span.saturating_sub(begin));
     (!lasts.is_zero()).then_some((begin, lasts))
@@ -102,13 +123,28 @@ fn draw_interruption(rng: &mut SimRng, plan: &RandomWorld, approved_at: Duration
 /// Returns an episode in which a person requests something now and something else later.
 fn pair(rng: &mut SimRng, at: Duration, ends_at: Duration, actions: [ChangeAction; 2]) -> Episode {
     let via = NodeId(rng.below(3).saturating_add(1));
-    let [begin, end] =
-        actions.map(|action| Command::Operator { by: "alice".to_owned(), via, action: OperatorAction::Change(action) });
-    Episode { at, begin, end: Some((ends_at.saturating_sub(at), vec![end])) }
+    let [begin, end] = actions.map(|action| Command::Operator {
+        by: "alice".to_owned(),
+        via,
+        action: OperatorAction::Change(action),
+    });
+    Episode {
+        at,
+        begin,
+        end: Some((ends_at.saturating_sub(at), vec![end])),
+    }
 }
 
-fn draw_request(rng: &mut SimRng, plan: &RandomWorld, drained: &mut Option<BrokerId>) -> ChangeAction {
-    let mut up_to = |most: u16| u16::try_from(rng.below(most.into())).unwrap_or(0).saturating_add(1);
+fn draw_request(
+    rng: &mut SimRng,
+    plan: &RandomWorld,
+    drained: &mut Option<BrokerId>,
+) -> ChangeAction {
+    let mut up_to = |most: u16| {
+        u16::try_from(rng.below(most.into()))
+            .unwrap_or(0)
+            .saturating_add(1)
+    };
     let broker = BrokerId(up_to(plan.brokers).into());
     let more = up_to(4);
     match up_to(10) {

@@ -55,14 +55,16 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             break;
         }
         let long = rng.true_with_permille(350);
-        let duration = truncate_to_ms(rng.duration_in(if long { LONG_EPISODE } else { SHORT_EPISODE }))
-            .min(plan.span.saturating_sub(at));
+        let duration =
+            truncate_to_ms(rng.duration_in(if long { LONG_EPISODE } else { SHORT_EPISODE }))
+                .min(plan.span.saturating_sub(at));
         let episode = match rng.below(10) {
             0..=5 => kafka_fault(&mut rng, plan, at, duration),
             6..=8 => node_fault(&mut rng, at, duration),
             _ => operator_action(&mut rng, plan, at, duration),
         };
-        // One target must not have two faults at once: the end of the first would also end the second.
+        // One target must not have two faults at once: the end of the first would also end the
+        // second.
         let overlaps = episodes.iter().any(|known| known.conflicts_with(&episode));
         if !overlaps {
             episodes.push(episode);
@@ -70,11 +72,20 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
     }
     if rng.true_with_permille(TOPIC_DELETE_PERMILLE) {
         let last = plan.span.checked_div(5).unwrap_or_default();
-        let at = plan.span.saturating_sub(truncate_to_ms(rng.duration_in((Duration::ZERO, last))));
+        let at = plan
+            .span
+            .saturating_sub(truncate_to_ms(rng.duration_in((Duration::ZERO, last))));
         episodes.retain(|episode| !episode.changes_topic() || episode.ends_at() < at);
-        episodes.push(Episode { at, begin: Command::ExternalChange(ExternalChange::Delete), end: None });
+        episodes.push(Episode {
+            at,
+            begin: Command::ExternalChange(ExternalChange::Delete),
+            end: None,
+        });
     }
-    for episode in draw_changes(plan).into_iter().chain(draw_slow_metadata(plan)) {
+    for episode in draw_changes(plan)
+        .into_iter()
+        .chain(draw_slow_metadata(plan))
+    {
         if !episodes.iter().any(|known| known.conflicts_with(&episode)) {
             episodes.push(episode);
         }
@@ -86,8 +97,9 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
     episodes
 }
 
-/// Returns the death of a broker, and a second fault that can make its failover cost replicas. Chance would rarely bring the
-/// two together. These episodes use their own stream of random numbers too.
+/// Returns the death of a broker, and a second fault that can make its failover cost replicas.
+/// Chance would rarely bring the two together. These episodes use their own stream of random
+/// numbers too.
 fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "late failover");
     if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) || plan.brokers < 3 {
@@ -96,21 +108,30 @@ fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
     let at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span)));
     let [dead_for, lasts] = [LONG_EPISODE, REQUEST_HELD_FOR]
         .map(|range| truncate_to_ms(rng.duration_in(range)).min(plan.span.saturating_sub(at)));
-    let mut others: Vec<FaultTarget> = (1..=i32::from(plan.brokers)).map(|id| BrokerId(id).into()).collect();
+    let mut others: Vec<FaultTarget> = (1..=i32::from(plan.brokers))
+        .map(|id| BrokerId(id).into())
+        .collect();
     let victim = others.remove(usize::try_from(rng.below(plan.brokers.into())).unwrap_or(0));
     let (kind, targets) = match rng.below(4) {
-        0 => (FaultKind::ControllerCut, rng.choose(&others).copied().into_iter().collect()),
+        0 => (
+            FaultKind::ControllerCut,
+            rng.choose(&others).copied().into_iter().collect(),
+        ),
         1 => (FaultKind::StopAtFailover, others.into_iter().collect()),
         2 => (FaultKind::CutAtFailover, others.into_iter().collect()),
         _ => (FaultKind::Cordon, [victim].into()),
     };
     let fault = Fault { kind, targets };
-    let second = Episode { at, begin: Command::Inflict(fault.clone()), end: Some((lasts, vec![Command::Heal(fault)])) };
+    let second = Episode {
+        at,
+        begin: Command::Inflict(fault.clone()),
+        end: Some((lasts, vec![Command::Heal(fault)])),
+    };
     vec![second, fault_episode(FaultKind::Kill, victim, at, dead_for)]
 }
 
-/// Returns when brokers use changes of the metadata late, as on busy machines. These episodes use their own stream of random
-/// numbers, so that the others of a seed stay the same.
+/// Returns when brokers use changes of the metadata late, as on busy machines. These episodes use
+/// their own stream of random numbers, so that the others of a seed stay the same.
 fn draw_slow_metadata(plan: &RandomWorld) -> Option<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "slow metadata");
     rng.true_with_permille(SLOW_METADATA_PERMILLE).then(|| {
@@ -118,8 +139,15 @@ fn draw_slow_metadata(plan: &RandomWorld) -> Option<Episode> {
         let lasts = truncate_to_ms(rng.duration_in(LONG_EPISODE)).min(plan.span.saturating_sub(at));
         let delay = truncate_to_ms(rng.duration_in(METADATA_DELAY));
         let brokers = (1..=i32::from(plan.brokers)).map(|id| FaultTarget::Broker(BrokerId(id)));
-        let fault = Fault { kind: FaultKind::MetadataDelay(delay), targets: brokers.collect() };
-        Episode { at, begin: Command::Inflict(fault.clone()), end: Some((lasts, vec![Command::Heal(fault)])) }
+        let fault = Fault {
+            kind: FaultKind::MetadataDelay(delay),
+            targets: brokers.collect(),
+        };
+        Episode {
+            at,
+            begin: Command::Inflict(fault.clone()),
+            end: Some((lasts, vec![Command::Heal(fault)])),
+        }
     })
 }
 
@@ -135,16 +163,23 @@ impl Episode {
 
     /// Returns the command that starts a broker again after a controlled shutdown.
     pub(super) fn restart_after_shutdown(&self) -> Option<Command> {
-        let Command::Inflict(fault) = &self.begin else { return None };
+        let Command::Inflict(fault) = &self.begin else {
+            return None;
+        };
         (fault.kind == FaultKind::Terminate).then(|| Command::Heal(fault.clone()))
     }
 
     fn changes_topic(&self) -> bool {
-        matches!(self.begin, Command::ExternalChange(ExternalChange::Reassign(..) | ExternalChange::MinIsr(_)))
+        matches!(
+            self.begin,
+            Command::ExternalChange(ExternalChange::Reassign(..) | ExternalChange::MinIsr(_))
+        )
     }
 
     fn ends_at(&self) -> Duration {
-        self.end.as_ref().map_or(self.at, |(lasts, _)| self.at.saturating_add(*lasts))
+        self.end
+            .as_ref()
+            .map_or(self.at, |(lasts, _)| self.at.saturating_add(*lasts))
     }
 
     pub(super) fn conflicts_with(&self, other: &Self) -> bool {
@@ -155,11 +190,19 @@ impl Episode {
         match (&self.begin, &other.begin) {
             (Command::Inflict(one), Command::Inflict(two)) => {
                 // These matter only during another fault, and end by themselves.
-                let is_aside = |fault: &Fault| matches!(fault.kind, FaultKind::MetadataDelay(_) | FaultKind::Cordon);
-                !is_aside(one) && !is_aside(two) && one.targets.iter().any(|target| two.targets.contains(target))
+                let is_aside = |fault: &Fault| {
+                    matches!(fault.kind, FaultKind::MetadataDelay(_) | FaultKind::Cordon)
+                };
+                !is_aside(one)
+                    && !is_aside(two)
+                    && one
+                        .targets
+                        .iter()
+                        .any(|target| two.targets.contains(target))
             }
             (Command::Node(one, _), Command::Node(two, _)) => one == two,
-            (Command::Link(..), Command::Link(..) | Command::Node(..)) | (Command::Node(..), Command::Link(..)) => true,
+            (Command::Link(..), Command::Link(..) | Command::Node(..))
+            | (Command::Node(..), Command::Link(..)) => true,
             // `change approve` means the newest change.
             (Command::Operator { action: one, .. }, Command::Operator { action: two, .. }) => {
                 matches!(one, OperatorAction::Change(_)) == matches!(two, OperatorAction::Change(_))
@@ -169,8 +212,14 @@ impl Episode {
     }
 }
 
-pub(super) fn kafka_fault(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Duration) -> Episode {
-    let broker = BrokerId(i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1));
+pub(super) fn kafka_fault(
+    rng: &mut SimRng,
+    plan: &RandomWorld,
+    at: Duration,
+    lasts: Duration,
+) -> Episode {
+    let broker =
+        BrokerId(i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1));
     let node = NodeId(rng.below(3).saturating_add(1));
     let listeners = match rng.below(4) {
         0 => AffectedListeners::Only(Listener::Tanist(node)),
@@ -202,32 +251,53 @@ pub(super) fn kafka_fault(rng: &mut SimRng, plan: &RandomWorld, at: Duration, la
         18 => FaultKind::FetchFreeze,
         _ => {
             let target = draw_controller(rng, &plan.settings());
-            let kind = if rng.true_with_permille(500) { FaultKind::Kill } else { FaultKind::Stop };
+            let kind = if rng.true_with_permille(500) {
+                FaultKind::Kill
+            } else {
+                FaultKind::Stop
+            };
             return fault_episode(kind, target, at, lasts);
         }
     };
     let mut episode = fault_episode(kind, FaultTarget::Broker(broker), at, lasts);
     // Sometimes the next broker has the same fault at the same time.
     if rng.true_with_permille(80) {
-        let neighbour = broker.0.checked_rem(i32::from(plan.brokers)).unwrap_or(0).saturating_add(1);
+        let neighbour = broker
+            .0
+            .checked_rem(i32::from(plan.brokers))
+            .unwrap_or(0)
+            .saturating_add(1);
         episode.add_target(FaultTarget::Broker(BrokerId(neighbour)));
     }
     episode
 }
 
-/// Returns a controller. In combined mode it is named as a broker, so that the same process does not get two faults.
+/// Returns a controller. In combined mode it is named as a broker, so that the same process does
+/// not get two faults.
 fn draw_controller(rng: &mut SimRng, setting: &WorldSettings) -> FaultTarget {
     let controllers = setting.controllers();
     let [first, ..] = controllers;
     let id = rng.choose(&controllers).copied().unwrap_or(first);
-    if setting.combined { FaultTarget::Broker(BrokerId(id.0)) } else { FaultTarget::Controller(id) }
+    if setting.combined {
+        FaultTarget::Broker(BrokerId(id.0))
+    } else {
+        FaultTarget::Controller(id)
+    }
 }
 
 fn fault_episode(kind: FaultKind, target: FaultTarget, at: Duration, lasts: Duration) -> Episode {
     // A broker can only be started again once its shutdown has ended.
-    let lasts = if kind == FaultKind::Terminate { lasts.max(SHUTDOWN_TIME_MAX) } else { lasts };
+    let lasts = if kind == FaultKind::Terminate {
+        lasts.max(SHUTDOWN_TIME_MAX)
+    } else {
+        lasts
+    };
     let fault = Fault::at(kind, target);
-    Episode { at, begin: Command::Inflict(fault.clone()), end: Some((lasts, vec![Command::Heal(fault)])) }
+    Episode {
+        at,
+        begin: Command::Inflict(fault.clone()),
+        end: Some((lasts, vec![Command::Heal(fault)])),
+    }
 }
 
 pub(super) fn node_fault(rng: &mut SimRng, at: Duration, lasts: Duration) -> Episode {
@@ -237,49 +307,106 @@ pub(super) fn node_fault(rng: &mut SimRng, at: Duration, lasts: Duration) -> Epi
     let ends = |begin, ends: &[NodeAction]| Episode {
         at,
         begin: Command::Node(node, begin),
-        end: Some((lasts, ends.iter().map(|end| Command::Node(node, *end)).collect())),
+        end: Some((
+            lasts,
+            ends.iter().map(|end| Command::Node(node, *end)).collect(),
+        )),
     };
     let pair = |begin, end| ends(begin, &[end]);
     match rng.below(14) {
         0 | 1 => pair(NodeAction::Crash, NodeAction::Restart),
         2 | 3 => pair(NodeAction::Suspend, NodeAction::Continue),
         4 => pair(NodeAction::Isolate(Cut::Yes), NodeAction::Isolate(Cut::No)),
-        5 => pair(NodeAction::Disk(Some(DiskFault::Stalled)), NodeAction::Disk(None)),
-        6 => pair(NodeAction::Disk(Some(DiskFault::Slow(more))), NodeAction::Disk(None)),
+        5 => pair(
+            NodeAction::Disk(Some(DiskFault::Stalled)),
+            NodeAction::Disk(None),
+        ),
+        6 => pair(
+            NodeAction::Disk(Some(DiskFault::Slow(more))),
+            NodeAction::Disk(None),
+        ),
         7 => pair(
             NodeAction::Slow(Duration::from_millis(rng.below(8).saturating_add(1))),
             NodeAction::Slow(Duration::ZERO),
         ),
         8 => {
-            let jumps = i64::try_from(rng.below(172_800_000)).unwrap_or(0).saturating_sub(86_400_000);
-            Episode { at, begin: Command::Node(node, NodeAction::WallClockJump(jumps)), end: None }
+            let jumps = i64::try_from(rng.below(172_800_000))
+                .unwrap_or(0)
+                .saturating_sub(86_400_000);
+            Episode {
+                at,
+                begin: Command::Node(node, NodeAction::WallClockJump(jumps)),
+                end: None,
+            }
         }
-        9 => pair(NodeAction::ClockRate(rng.below(101).saturating_add(950)), NodeAction::ClockRate(1000)),
+        9 => pair(
+            NodeAction::ClockRate(rng.below(101).saturating_add(950)),
+            NodeAction::ClockRate(1000),
+        ),
         // The process ends after these faults. An operator repairs the disk and starts it again.
-        10 => ends(NodeAction::Disk(Some(DiskFault::Full)), &[NodeAction::Disk(None), NodeAction::Restart]),
-        11 => ends(NodeAction::Disk(Some(DiskFault::SyncFails)), &[NodeAction::Disk(None), NodeAction::Restart]),
-        12 => ends(NodeAction::Disk(Some(DiskFault::Corrupt)), &[NodeAction::Disk(None), NodeAction::Restart]),
+        10 => ends(
+            NodeAction::Disk(Some(DiskFault::Full)),
+            &[NodeAction::Disk(None), NodeAction::Restart],
+        ),
+        11 => ends(
+            NodeAction::Disk(Some(DiskFault::SyncFails)),
+            &[NodeAction::Disk(None), NodeAction::Restart],
+        ),
+        12 => ends(
+            NodeAction::Disk(Some(DiskFault::Corrupt)),
+            &[NodeAction::Disk(None), NodeAction::Restart],
+        ),
         _ => {
             let end = vec![Command::Link(node, other, LinkFault::default())];
-            Episode { at, begin: Command::Link(node, other, draw_link_fault(rng, more)), end: Some((lasts, end)) }
+            Episode {
+                at,
+                begin: Command::Link(node, other, draw_link_fault(rng, more)),
+                end: Some((lasts, end)),
+            }
         }
     }
 }
 
 fn draw_link_fault(rng: &mut SimRng, delay: Duration) -> LinkFault {
     match rng.below(4) {
-        0 => LinkFault { cut: Cut::Yes, ..LinkFault::default() },
-        1 => LinkFault { loss_permille: 200, duplicate_permille: 100, delay_max: delay, cut: Cut::No },
-        2 => LinkFault { duplicate_permille: 800, ..LinkFault::default() },
-        _ => LinkFault { delay_max: delay, ..LinkFault::default() },
+        0 => LinkFault {
+            cut: Cut::Yes,
+            ..LinkFault::default()
+        },
+        1 => LinkFault {
+            loss_permille: 200,
+            duplicate_permille: 100,
+            delay_max: delay,
+            cut: Cut::No,
+        },
+        2 => LinkFault {
+            duplicate_permille: 800,
+            ..LinkFault::default()
+        },
+        _ => LinkFault {
+            delay_max: delay,
+            ..LinkFault::default()
+        },
     }
 }
 
 fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Duration) -> Episode {
     let via = NodeId(rng.below(3).saturating_add(1));
-    let person = |asks| Command::Operator { by: "alice".to_owned(), via, action: asks };
-    let once = |begin| Episode { at, begin, end: None };
-    let pair = |begin, end| Episode { at, begin, end: Some((lasts, vec![end])) };
+    let person = |asks| Command::Operator {
+        by: "alice".to_owned(),
+        via,
+        action: asks,
+    };
+    let once = |begin| Episode {
+        at,
+        begin,
+        end: None,
+    };
+    let pair = |begin, end| Episode {
+        at,
+        begin,
+        end: Some((lasts, vec![end])),
+    };
     match rng.below(10) {
         0 | 1 => pair(
             Command::Node(via, NodeAction::PauseFile(PauseFile::Present)),
@@ -289,11 +416,17 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
             Command::Node(via, NodeAction::PauseFile(PauseFile::Unreadable)),
             Command::Node(via, NodeAction::PauseFile(PauseFile::Absent)),
         ),
-        3 => once(Command::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred))),
+        3 => once(Command::ExternalChange(ExternalChange::Elect(
+            ElectionKind::Preferred,
+        ))),
         4 => once(Command::ExternalChange(reassignment(rng, plan))),
         5 => {
             // A limit that blocks nearly all replication, or a normal one.
-            let per_s = if rng.true_with_permille(500) { 1 } else { 100_000 };
+            let per_s = if rng.true_with_permille(500) {
+                1
+            } else {
+                100_000
+            };
             let throttle = |per_s| Command::ExternalChange(ExternalChange::Throttle(per_s));
             pair(throttle(Some(per_s)), throttle(None))
         }
@@ -301,20 +434,37 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
             let least = rng.below(3).saturating_add(1);
             let usual = plan.settings().initial_min_isr();
             let min_isr = |least| Command::ExternalChange(ExternalChange::MinIsr(least));
-            pair(min_isr(u16::try_from(least).unwrap_or(usual)), min_isr(usual))
+            pair(
+                min_isr(u16::try_from(least).unwrap_or(usual)),
+                min_isr(usual),
+            )
         }
-        7 => once(person(OperatorAction::Undo(IncidentId(rng.below(UNDO_INCIDENT_MAX).saturating_add(1))))),
+        7 => once(person(OperatorAction::Undo(IncidentId(
+            rng.below(UNDO_INCIDENT_MAX).saturating_add(1),
+        )))),
         // Usually nothing waits for approval.
-        8 => once(person(if rng.true_with_permille(500) { OperatorAction::Approve } else { OperatorAction::Reject })),
+        8 => once(person(if rng.true_with_permille(500) {
+            OperatorAction::Approve
+        } else {
+            OperatorAction::Reject
+        })),
         _ => {
             // A stream of its own keeps the other choices for a seed.
             let mut rng = SimRng::for_purpose(plan.seed, "maintenance");
-            let broker = BrokerId(i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1));
+            let broker = BrokerId(
+                i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1),
+            );
             if rng.true_with_permille(300) {
                 let begin = OperatorAction::BeginMaintenance(broker, Duration::from_secs(3600));
-                pair(person(begin), person(OperatorAction::EndMaintenance(broker)))
+                pair(
+                    person(begin),
+                    person(OperatorAction::EndMaintenance(broker)),
+                )
             } else {
-                pair(person(OperatorAction::Pause), person(OperatorAction::Resume))
+                pair(
+                    person(OperatorAction::Pause),
+                    person(OperatorAction::Resume),
+                )
             }
         }
     }
@@ -325,11 +475,18 @@ fn reassignment(rng: &mut SimRng, plan: &RandomWorld) -> ExternalChange {
     let partition = u32::try_from(rng.below(u64::from(plan.partitions.max(1)))).unwrap_or(0);
     let first = rng.below(u64::from(plan.brokers));
     let broker = |next: u64| {
-        let place = first.saturating_add(next).checked_rem(u64::from(plan.brokers)).unwrap_or(0);
+        let place = first
+            .saturating_add(next)
+            .checked_rem(u64::from(plan.brokers))
+            .unwrap_or(0);
         BrokerId(i32::try_from(place.saturating_add(1)).unwrap_or(1))
     };
     // Sometimes with one replica fewer.
     let all = u64::from(plan.settings().replication);
-    let count = if rng.true_with_permille(200) { all.saturating_sub(1).max(1) } else { all };
+    let count = if rng.true_with_permille(200) {
+        all.saturating_sub(1).max(1)
+    } else {
+        all
+    };
     ExternalChange::Reassign(partition, (0..count).map(broker).collect())
 }

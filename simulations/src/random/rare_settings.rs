@@ -1,7 +1,8 @@
-//! Rare settings of random simulations, such as combined mode, other modes of Tanist, or a node that is missing at the
-//! end.
+//! Rare settings of random simulations, such as combined mode, other modes of Tanist, or a node
+//! that is missing at the end.
 //!
-//! They use their own streams of random numbers, so that the other choices for a seed stay the same.
+//! They use their own streams of random numbers, so that the other choices for a seed stay the
+//! same.
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ pub(super) struct RareSettings {
     pub(super) min_isr: Option<u16>,
     /// acks=1 records per second for each partition.
     pub(super) writes_acks_one: u32,
-    /// A fault of one Tanist node at the end, after everything else has been healed. The other two must be enough.
+    /// A fault of one Tanist node at the end, after everything else has been healed. The other two
+    /// must be enough.
     pub(super) final_node_fault: Option<(NodeId, NodeAction)>,
 }
 
@@ -49,7 +51,8 @@ const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
 /// How often an operator checks for work, in seconds. The upper end is excluded.
 const OPERATOR_INTERVAL_S: (u64, u64) = (5, 60);
 
-/// If the model vetoes a failback, only a person can end the incident. So somebody reads the tickets in each world.
+/// If the model vetoes a failback, only a person can end the incident. So somebody reads the
+/// tickets in each world.
 const TICKET_READ_AFTER: Duration = Duration::from_mins(5);
 
 impl RareSettings {
@@ -64,24 +67,45 @@ impl RareSettings {
             _ => Mode::Auto,
         };
         // In other modes most injected bugs would not show.
-        let mode = if plan.bug == InjectedBug::None { mode } else { Mode::Auto };
-        // Skip two numbers that an earlier choice used, so that the next choices for a seed stay the same.
+        let mode = if plan.bug == InjectedBug::None {
+            mode
+        } else {
+            Mode::Auto
+        };
+        // Skip two numbers that an earlier choice used, so that the next choices for a seed stay
+        // the same.
         let _ = (rng.below(1000), rng.below(u64::from(plan.brokers)));
         let pending = mode == Mode::Approve || (mode == Mode::Auto && has_operator_in_auto);
         let on_duty = rng.true_with_permille(OPERATOR_PERMILLE);
         let (least, most) = OPERATOR_INTERVAL_S;
         let every = least.saturating_add(rng.below(most.saturating_sub(least)));
         let operator_interval = (pending && on_duty).then_some(Duration::from_secs(every));
-        let operator_interval = operator_interval.or((mode == Mode::Auto).then_some(TICKET_READ_AFTER));
+        let operator_interval =
+            operator_interval.or((mode == Mode::Auto).then_some(TICKET_READ_AFTER));
         let mut later_rng = SimRng::for_purpose(plan.seed, "setting-3");
-        let replicas = if later_rng.true_with_permille(TWO_REPLICAS_PERMILLE) { 2 } else { 3 };
-        let min_isr = later_rng.true_with_permille(MIN_ISR_ONE_PERMILLE).then_some(1);
-        let writes_acks_one = if later_rng.true_with_permille(ACKS_ONE_PERMILLE) { 20 } else { 0 };
+        let replicas = if later_rng.true_with_permille(TWO_REPLICAS_PERMILLE) {
+            2
+        } else {
+            3
+        };
+        let min_isr = later_rng
+            .true_with_permille(MIN_ISR_ONE_PERMILLE)
+            .then_some(1);
+        let writes_acks_one = if later_rng.true_with_permille(ACKS_ONE_PERMILLE) {
+            20
+        } else {
+            0
+        };
         let replication = plan.brokers.min(replicas);
-        let final_node_fault =
-            later_rng.true_with_permille(FINAL_NODE_FAULT_PERMILLE).then(|| draw_final_node_fault(&mut later_rng));
+        let final_node_fault = later_rng
+            .true_with_permille(FINAL_NODE_FAULT_PERMILLE)
+            .then(|| draw_final_node_fault(&mut later_rng));
         let is_off = later_rng.true_with_permille(NO_FAST_FAILOVER_PERMILLE);
-        let fast_failover = if is_off { FastFailover::Never } else { FastFailover::Tested };
+        let fast_failover = if is_off {
+            FastFailover::Never
+        } else {
+            FastFailover::Tested
+        };
         let is_untested = later_rng.true_with_permille(UNTESTED_PERMILLE);
         Self {
             combined,
@@ -100,7 +124,11 @@ impl RareSettings {
 
 fn draw_final_node_fault(rng: &mut SimRng) -> (NodeId, NodeAction) {
     let node = NodeId(rng.below(3).saturating_add(1));
-    let how = [NodeAction::Crash, NodeAction::Suspend, NodeAction::Isolate(Cut::Yes)];
+    let how = [
+        NodeAction::Crash,
+        NodeAction::Suspend,
+        NodeAction::Isolate(Cut::Yes),
+    ];
     (node, rng.choose(&how).copied().unwrap_or(NodeAction::Crash))
 }
 
@@ -111,7 +139,14 @@ mod tests {
 
     fn setting(seed: u64, brokers: u16) -> WorldSettings {
         let (span, injected) = (Duration::from_secs(600), InjectedBug::None);
-        RandomWorld { seed, span, brokers, partitions: 24, bug: injected }.settings()
+        RandomWorld {
+            seed,
+            span,
+            brokers,
+            partitions: 24,
+            bug: injected,
+        }
+        .settings()
     }
 
     #[test]
@@ -123,14 +158,21 @@ mod tests {
             count(|world| !world.elr),
             count(|world| world.mode == Mode::Approve),
             count(|world| world.mode == Mode::Observe),
-            count(|world| world.operator_interval.is_some_and(|every| every < TICKET_READ_AFTER)),
+            count(|world| {
+                world
+                    .operator_interval
+                    .is_some_and(|every| every < TICKET_READ_AFTER)
+            }),
             count(|world| world.fast_failover == FastFailover::Never),
             count(|world| world.version == crate::kafka::spec::Version::Next),
             count(|world| world.replication == 2),
             count(|world| world.min_isr == Some(1)),
             count(|world| 0 < world.writes_acks_one),
         ];
-        assert!(counts.iter().all(|drawn| (2..80).contains(drawn)), "{counts:?}");
+        assert!(
+            counts.iter().all(|drawn| (2..80).contains(drawn)),
+            "{counts:?}"
+        );
         assert!(
             200 < count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
                 && world.mode == Mode::Auto

@@ -1,5 +1,5 @@
-//! A lasting fault, and a second event at a moment when Tanist still deals with the first. Chance alone rarely brings the two
-//! together.
+//! A lasting fault, and a second event at a moment when Tanist still deals with the first. Chance
+//! alone rarely brings the two together.
 //!
 //! They use their own stream of random numbers, so that the other episodes of a seed stay the same.
 
@@ -39,9 +39,14 @@ const KINDS: [FaultKind; 10] = [
 const FIRST_LASTS: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(300));
 const SECOND_LASTS: (Duration, Duration) = (Duration::from_millis(400), Duration::from_secs(90));
 
-/// How long after the commit of a plan the second event begins. A plan takes half a second, and a trial up to 5 s.
-const AFTER_PLAN: [Duration; 4] =
-    [Duration::ZERO, Duration::from_millis(50), Duration::from_millis(300), Duration::from_secs(2)];
+/// How long after the commit of a plan the second event begins. A plan takes half a second, and a
+/// trial up to 5 s.
+const AFTER_PLAN: [Duration; 4] = [
+    Duration::ZERO,
+    Duration::from_millis(50),
+    Duration::from_millis(300),
+    Duration::from_secs(2),
+];
 
 pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(world.seed, "second faults");
@@ -54,10 +59,14 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     let first_lasts = truncate_to_ms(rng.duration_in(FIRST_LASTS)).min(world.span - first_at);
     let mut episodes = vec![episode(first.clone(), first_at, first_lasts)];
 
-    // A leader without followers looks healthy after its failover, so its trial comes while the fault lasts.
+    // A leader without followers looks healthy after its failover, so its trial comes while the
+    // fault lasts.
     let settings = world.settings();
-    let looks_healthy_at =
-        if matches!(first.kind, FaultKind::ReplicationFreeze(_)) { first_at } else { first_at + first_lasts };
+    let looks_healthy_at = if matches!(first.kind, FaultKind::ReplicationFreeze(_)) {
+        first_at
+    } else {
+        first_at + first_lasts
+    };
     let failback_at = looks_healthy_at + settings.failback_after;
     let plan_comes_after = match rng.below(3) {
         0 => Some(first_at),
@@ -66,7 +75,11 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     };
     let second_at = match plan_comes_after {
         Some(at) if settings.mode == Mode::Auto => {
-            episodes.push(Episode { at, begin: Command::UntilNext(Moment::Plan), end: None });
+            episodes.push(Episode {
+                at,
+                begin: Command::UntilNext(Moment::Plan),
+                end: None,
+            });
             at + rng.choose(&AFTER_PLAN).copied().unwrap_or_default()
         }
         _ => first_at + truncate_to_ms(rng.duration_in((Duration::ZERO, first_lasts))),
@@ -90,17 +103,27 @@ fn draw_fault(rng: &mut SimRng, world: &RandomWorld) -> Fault {
     let chosen = rng.choose(&brokers).copied().unwrap_or(1);
     let hits_rack = rng.true_with_permille(WHOLE_RACK_PERMILLE);
 
-    let hit = brokers.into_iter().filter(|id| *id == chosen || hits_rack && id % RACKS == chosen % RACKS);
+    let hit = brokers
+        .into_iter()
+        .filter(|id| *id == chosen || hits_rack && id % RACKS == chosen % RACKS);
     let targets: BTreeSet<FaultTarget> = hit.map(|id| BrokerId(id).into()).collect();
-    Fault { kind: rng.choose(&KINDS).copied().unwrap_or(FaultKind::Kill), targets }
+    Fault {
+        kind: rng.choose(&KINDS).copied().unwrap_or(FaultKind::Kill),
+        targets,
+    }
 }
 
 /// Returns `false` if the end of one fault would end the other too.
 fn can_have_both(first: &Fault, second: &Fault) -> bool {
     let both_hit_process = first.kind.needs_live_process() && second.kind.needs_live_process();
-    first.targets.is_disjoint(&second.targets) || !(both_hit_process || first.kind.overlaps(second.kind))
+    first.targets.is_disjoint(&second.targets)
+        || !(both_hit_process || first.kind.overlaps(second.kind))
 }
 
 fn episode(fault: Fault, at: Duration, lasts: Duration) -> Episode {
-    Episode { at, begin: Command::Inflict(fault.clone()), end: Some((lasts, vec![Command::Heal(fault)])) }
+    Episode {
+        at,
+        begin: Command::Inflict(fault.clone()),
+        end: Some((lasts, vec![Command::Heal(fault)])),
+    }
 }

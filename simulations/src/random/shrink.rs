@@ -1,4 +1,5 @@
-//! Reduces a failing run: removes as many episodes as possible while the same invariant is violated.
+//! Reduces a failing run: removes as many episodes as possible while the same invariant is
+//! violated.
 
 use std::time::Duration;
 
@@ -16,11 +17,20 @@ pub struct ShrunkRun {
 }
 
 pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) -> ShrunkRun {
-    let mut shrunk = ShrunkRun { episodes, violation, runs: 0 };
-    // Episodes after the failure cannot have caused it. `failed_at` includes the quiet phase at the beginning, so this
-    // keeps a few more.
+    let mut shrunk = ShrunkRun {
+        episodes,
+        violation,
+        runs: 0,
+    };
+    // Episodes after the failure cannot have caused it. `failed_at` includes the quiet phase at the
+    // beginning, so this keeps a few more.
     let failed_at = Duration::from_micros(shrunk.violation.at.0);
-    let before: Vec<Episode> = shrunk.episodes.iter().filter(|episode| episode.at <= failed_at).cloned().collect();
+    let before: Vec<Episode> = shrunk
+        .episodes
+        .iter()
+        .filter(|episode| episode.at <= failed_at)
+        .cloned()
+        .collect();
     shrunk.keep_if_failing(plan, before);
     let mut size = shrunk.episodes.len().div_ceil(2).max(1);
     loop {

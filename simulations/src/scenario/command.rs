@@ -16,8 +16,8 @@ use tanist_model::operator::view::Mode;
 
 use super::settings::WorldSettings;
 
-/// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss that moment as soon as Tanist
-/// becomes a little faster or slower.
+/// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss
+/// that moment as soon as Tanist becomes a little faster or slower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, strum::EnumString)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Moment {
@@ -184,8 +184,15 @@ impl fmt::Display for Command {
             Self::Node(node, what) => write_node_action(f, *node, *what),
             Self::Link(from, to, fault) => {
                 let cut = if fault.cut == Cut::Yes { " cut" } else { "" };
-                let (loss, twice, late) = (fault.loss_permille, fault.duplicate_permille, Span(fault.delay_max));
-                write!(f, "link {from} {to}{cut} loss={loss} duplicate={twice} delay={late}")
+                let (loss, twice, late) = (
+                    fault.loss_permille,
+                    fault.duplicate_permille,
+                    Span(fault.delay_max),
+                );
+                write!(
+                    f,
+                    "link {from} {to}{cut} loss={loss} duplicate={twice} delay={late}"
+                )
             }
             Self::Operator { by, via, action } => {
                 match action {
@@ -196,7 +203,9 @@ impl fmt::Display for Command {
                     OperatorAction::BeginMaintenance(broker, lasts) => {
                         write!(f, "maintenance {broker} for {}", Span(*lasts))?;
                     }
-                    OperatorAction::EndMaintenance(broker) => write!(f, "end-maintenance {broker}")?,
+                    OperatorAction::EndMaintenance(broker) => {
+                        write!(f, "end-maintenance {broker}")?
+                    }
                     OperatorAction::Undo(incident) => write!(f, "undo {incident}")?,
                     OperatorAction::Change(action) => write!(f, "change {action}")?,
                 }
@@ -207,13 +216,21 @@ impl fmt::Display for Command {
                 let list: Vec<String> = brokers.iter().map(ToString::to_string).collect();
                 write!(f, "reassign p{partition} to {}", list.join(","))
             }
-            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred)) => f.write_str("elect all"),
-            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Unclean)) => f.write_str("elect all unclean"),
+            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred)) => {
+                f.write_str("elect all")
+            }
+            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Unclean)) => {
+                f.write_str("elect all unclean")
+            }
             Self::ExternalChange(ExternalChange::Delete) => f.write_str("delete-topic"),
-            Self::ExternalChange(ExternalChange::Throttle(Some(per_s))) => write!(f, "throttle {per_s}"),
+            Self::ExternalChange(ExternalChange::Throttle(Some(per_s))) => {
+                write!(f, "throttle {per_s}")
+            }
             Self::ExternalChange(ExternalChange::Throttle(None)) => f.write_str("throttle none"),
             Self::ExternalChange(ExternalChange::MinIsr(least)) => write!(f, "min-isr {least}"),
-            Self::ExternalChange(ExternalChange::Unregister(broker)) => write!(f, "unregister {broker}"),
+            Self::ExternalChange(ExternalChange::Unregister(broker)) => {
+                write!(f, "unregister {broker}")
+            }
             Self::Expect(what) => write!(f, "expect {what}"),
             Self::Converge(span) => write!(f, "must converge within {}", Span(*span)),
         }
@@ -228,7 +245,9 @@ fn write_node_action(f: &mut fmt::Formatter<'_>, node: NodeId, what: NodeAction)
         NodeAction::Continue => write!(f, "continue {node}"),
         NodeAction::Disk(None) => write!(f, "disk {node} good"),
         NodeAction::Disk(Some(DiskFault::Stalled)) => write!(f, "disk {node} stalls"),
-        NodeAction::Disk(Some(DiskFault::Slow(more))) => write!(f, "disk {node} slow {}", Span(more)),
+        NodeAction::Disk(Some(DiskFault::Slow(more))) => {
+            write!(f, "disk {node} slow {}", Span(more))
+        }
         NodeAction::Disk(Some(DiskFault::Full)) => write!(f, "disk {node} full"),
         NodeAction::Disk(Some(DiskFault::SyncFails)) => write!(f, "disk {node} fails"),
         NodeAction::Disk(Some(DiskFault::Corrupt)) => write!(f, "disk {node} corrupt"),

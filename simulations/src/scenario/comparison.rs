@@ -34,7 +34,9 @@ impl RecordedRun {
     /// Returns the recorded run, or `None` if the player does not measure or has no world yet.
     pub(super) fn from_player(player: &Player) -> Option<Self> {
         let commands = player.history();
-        let (Command::World(setting), _) = commands.first()? else { return None };
+        let (Command::World(setting), _) = commands.first()? else {
+            return None;
+        };
         let (setting, world) = ((**setting).clone(), player.world()?);
         Some(Self {
             settings: setting,
@@ -70,20 +72,33 @@ mod tests {
     use crate::world::World;
 
     fn recorded(text: &str) -> RecordedRun {
-        replay_measured(text).expect("a scenario").1.expect("it begins with its world")
+        replay_measured(text)
+            .expect("a scenario")
+            .1
+            .expect("it begins with its world")
     }
 
     #[test]
     fn tanist_shortens_the_outage_after_a_crash() {
-        let summary = recorded(include_str!("../../crash/leader-killed.scn")).compare().expect("a world");
+        let summary = recorded(include_str!("../../crash/leader-killed.scn"))
+            .compare()
+            .expect("a world");
         let (with, alone) = (summary.with_tanist, summary.kafka_alone);
         let seconds = Duration::from_secs;
-        // If a follower leaves the ISR, the leader begins a new epoch and refuses writes for a moment.
-        assert_eq!((with.leaderless.partitions, alone.leaderless.partitions), (4, 2));
+        // If a follower leaves the ISR, the leader begins a new epoch and refuses writes for a
+        // moment.
+        assert_eq!(
+            (with.leaderless.partitions, alone.leaderless.partitions),
+            (4, 2)
+        );
         assert!(with.leaderless.longest < seconds(1), "{with:?}");
-        assert!((seconds(7)..seconds(11)).contains(&alone.leaderless.longest), "{alone:?}");
         assert!(
-            with.acks_all_unavailable.longest < seconds(1) && seconds(5) < alone.acks_all_unavailable.longest,
+            (seconds(7)..seconds(11)).contains(&alone.leaderless.longest),
+            "{alone:?}"
+        );
+        assert!(
+            with.acks_all_unavailable.longest < seconds(1)
+                && seconds(5) < alone.acks_all_unavailable.longest,
             "{summary:?}"
         );
         assert_eq!((with.leaderless.ongoing, alone.leaderless.ongoing), (0, 0));
@@ -92,27 +107,52 @@ mod tests {
 
     #[test]
     fn outage_that_continues_is_counted_as_ongoing() {
-        let summary =
-            recorded("world seed=7 brokers=4\n\nrun 20s\n\nclient-cut b1\n\nrun 30s\n").compare().expect("a world");
+        let summary = recorded("world seed=7 brokers=4\n\nrun 20s\n\nclient-cut b1\n\nrun 30s\n")
+            .compare()
+            .expect("a world");
         // Kafka does not notice that clients cannot reach a broker.
         let alone = summary.kafka_alone.leaderless;
-        assert!(0 < alone.ongoing && alone.ongoing == alone.partitions, "{alone:?}");
+        assert!(
+            0 < alone.ongoing && alone.ongoing == alone.partitions,
+            "{alone:?}"
+        );
         assert_eq!(alone.longest, Duration::from_secs(30));
-        assert!(summary.with_tanist.leaderless.longest < alone.longest, "{summary:?}");
+        assert!(
+            summary.with_tanist.leaderless.longest < alone.longest,
+            "{summary:?}"
+        );
     }
 
     #[test]
     fn run_without_faults_has_no_outage() {
-        let summary = recorded("world seed=3 writes=20\n\nrun 10s\n").compare().expect("a world");
+        let summary = recorded("world seed=3 writes=20\n\nrun 10s\n")
+            .compare()
+            .expect("a world");
         for outages in [summary.with_tanist, summary.kafka_alone] {
-            assert_eq!((outages.leaderless, outages.acks_all_unavailable), (Outage::default(), Outage::default()));
-            assert_eq!((outages.acknowledged_records, outages.lost_records), (6 * 20 * 10, 0));
+            assert_eq!(
+                (outages.leaderless, outages.acks_all_unavailable),
+                (Outage::default(), Outage::default())
+            );
+            assert_eq!(
+                (outages.acknowledged_records, outages.lost_records),
+                (6 * 20 * 10, 0)
+            );
         }
     }
 
     #[test]
     fn measuring_outages_does_not_change_the_run() {
-        let text = "world seed=7 brokers=4 writes=20\n\nrun 10s\n\nstop b2\n\nrun 20s\n\nheal stop b2\n\nrun 10s\n";
+        let text = "world seed=7 brokers=4 writes=20\n\
+                    \n\
+                    run 10s\n\
+                    \n\
+                    stop b2\n\
+                    \n\
+                    run 20s\n\
+                    \n\
+                    heal stop b2\n\
+                    \n\
+                    run 10s\n";
         let plain = replay(text).expect("a scenario");
         let (measured, _) = replay_measured(text).expect("the same");
         assert_eq!(plain, measured);
@@ -120,31 +160,62 @@ mod tests {
 
     #[test]
     fn replay_without_tanist_lasts_as_long_and_changes_nothing() {
-        let text = "world seed=7 brokers=4 mode=approve\n\nrun 20s\n\nkill b1\n\nrun 3s\n\napprove by alice\n\n\
-                    crash n3\n\nheal kill b1\n\nmust converge within 20s\n\nelect all\n";
+        let text = "world seed=7 brokers=4 mode=approve\n\
+                    \n\
+                    run 20s\n\
+                    \n\
+                    kill b1\n\
+                    \n\
+                    run 3s\n\
+                    \n\
+                    approve by alice\n\
+                    \n\
+                    crash n3\n\
+                    \n\
+                    heal kill b1\n\
+                    \n\
+                    must converge within 20s\n\
+                    \n\
+                    elect all\n";
         let recorded = recorded(text);
         let alone = recorded.replay_kafka_alone();
         let world = alone.world().expect("there is one");
         assert_eq!(world.statistics().change_requests, 0);
-        assert_eq!(Some(world.now()), recorded.commands.last().map(|(_, ended_at)| *ended_at));
-        assert_eq!(recorded.compare().map(|summary| summary.operator_requests), Some(1));
+        assert_eq!(
+            Some(world.now()),
+            recorded.commands.last().map(|(_, ended_at)| *ended_at)
+        );
+        assert_eq!(
+            recorded.compare().map(|summary| summary.operator_requests),
+            Some(1)
+        );
     }
 
     #[test]
     fn replay_without_tanist_has_no_operator() {
-        let text = "world seed=7 brokers=4 mode=approve operator=5s\n\nrun 20s\n\nkill b1\n\nrun 20s\n";
+        let text =
+            "world seed=7 brokers=4 mode=approve operator=5s\n\nrun 20s\n\nkill b1\n\nrun 20s\n";
         let recorded = recorded(text);
-        let did = |world: &World| (world.operator_requests(), world.statistics().change_requests);
+        let did = |world: &World| {
+            (
+                world.operator_requests(),
+                world.statistics().change_requests,
+            )
+        };
         assert_eq!(recorded.replay_kafka_alone().world().map(did), Some((0, 0)));
         let summary = recorded.compare().expect("a world");
-        let (with, alone) = (summary.with_tanist.leaderless.longest, summary.kafka_alone.leaderless.longest);
+        let (with, alone) = (
+            summary.with_tanist.leaderless.longest,
+            summary.kafka_alone.leaderless.longest,
+        );
         assert!(0 < summary.operator_requests && with < alone, "{summary:?}");
     }
 
     #[test]
     fn approval_without_a_waiting_plan_is_not_counted() {
-        let summary =
-            recorded("world seed=7 mode=approve\n\nrun 10s\n\napprove by alice\n").compare().expect("a world");
+        let summary = recorded("world seed=7 mode=approve\n\nrun 10s\n\napprove by alice\n")
+            .compare()
+            .expect("a world");
         assert_eq!(summary.operator_requests, 0, "no plan waits for approval");
     }
 }

@@ -1,5 +1,5 @@
-//! Parses scenarios. Mistakes that the text alone shows, such as a broker that does not exist, are reported before
-//! anything runs.
+//! Parses scenarios. Mistakes that the text alone shows, such as a broker that does not exist, are
+//! reported before anything runs.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,8 +12,8 @@ use tanist_model::notification::AlertLevel;
 
 use super::command::{Command, Expectation, ExternalChange, Question, Span};
 use super::parse_commands::{
-    EXPECTATIONS, first_mismatch, parse_duration, parse_invariant, parse_link, parse_node_action, parse_node_setting,
-    parse_operator_action, parse_question,
+    EXPECTATIONS, first_mismatch, parse_duration, parse_invariant, parse_link, parse_node_action,
+    parse_node_setting, parse_operator_action, parse_question,
 };
 use super::settings::WorldSettings;
 use super::validator::Validator;
@@ -71,25 +71,47 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
         let command = parser.read(at, line)?;
         validator.check(at, line, &command)?;
         let text = line.trim_end().to_owned();
-        blocks.push(Block { comments: std::mem::take(&mut comments), line: at, command, text });
-        if lines.next_if(|(_, next)| *next == ANSWER_SEPARATOR).is_some() {
+        blocks.push(Block {
+            comments: std::mem::take(&mut comments),
+            line: at,
+            command,
+            text,
+        });
+        if lines
+            .next_if(|(_, next)| *next == ANSWER_SEPARATOR)
+            .is_some()
+        {
             // The output ends at the first blank line.
             while lines.next_if(|(_, next)| !next.trim().is_empty()).is_some() {}
         }
     }
     if blocks.is_empty() {
-        return Err(parse_error(text.lines().count().max(1), "", "`world seed=...` as the first command"));
+        return Err(parse_error(
+            text.lines().count().max(1),
+            "",
+            "`world seed=...` as the first command",
+        ));
     }
-    Ok(Script { blocks, trailing_text: comments })
+    Ok(Script {
+        blocks,
+        trailing_text: comments,
+    })
 }
 
 pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) -> ScenarioError {
-    ScenarioError { line, word: word.to_owned(), expected: expected.into() }
+    ScenarioError {
+        line,
+        word: word.to_owned(),
+        expected: expected.into(),
+    }
 }
 
 impl CommandParser {
     pub fn for_world(setting: &WorldSettings) -> Self {
-        Self { settings: Some(setting.clone()), now: None }
+        Self {
+            settings: Some(setting.clone()),
+            now: None,
+        }
     }
 
     /// Parses the command in line `at`.
@@ -99,7 +121,11 @@ impl CommandParser {
         let rest: Vec<&str> = words.collect();
         let first = self.settings.is_none();
         if first != (verb == "world") {
-            let expected = if first { "`world seed=...` as the first command" } else { "only one `world` command" };
+            let expected = if first {
+                "`world seed=...` as the first command"
+            } else {
+                "only one `world` command"
+            };
             return Err(parse_error(at, verb, expected));
         }
         let command = match verb {
@@ -116,9 +142,8 @@ impl CommandParser {
             | "unreadable-pause-file" => parse_node_action(at, verb, &rest)?,
             "disk" | "slow" | "clock" => parse_node_setting(at, verb, &rest)?,
             "link" => parse_link(at, &rest)?,
-            "approve" | "reject" | "pause" | "resume" | "undo" | "maintenance" | "end-maintenance" | "change" => {
-                parse_operator_action(at, verb, &rest)?
-            }
+            "approve" | "reject" | "pause" | "resume" | "undo" | "maintenance"
+            | "end-maintenance" | "change" => parse_operator_action(at, verb, &rest)?,
             "reassign" | "elect" | "delete-topic" | "throttle" | "min-isr" | "unregister" => {
                 self.external_change(at, verb, &rest)?
             }
@@ -134,8 +159,12 @@ impl CommandParser {
                 }
             }
             "ask" => {
-                let question = |request| Question { text: rest.join(" "), request };
-                let request = parse_question(&rest).ok_or_else(|| parse_error(at, verb, "`ask status`, for example"));
+                let question = |request| Question {
+                    text: rest.join(" "),
+                    request,
+                };
+                let request = parse_question(&rest)
+                    .ok_or_else(|| parse_error(at, verb, "`ask status`, for example"));
                 Command::Ask(question(request?))
             }
             "heal" => Command::Heal(self.fault(at, &rest.join(" "))?),
@@ -148,18 +177,30 @@ impl CommandParser {
         let mut setting = WorldSettings::default();
         let mut keys = BTreeSet::new();
         for word in rest {
-            let (key, value) = word.split_once('=').ok_or_else(|| parse_error(at, word, "key=value"))?;
+            let (key, value) = word
+                .split_once('=')
+                .ok_or_else(|| parse_error(at, word, "key=value"))?;
             if !keys.insert(key) {
                 return Err(parse_error(at, word, "each key only once"));
             }
-            setting.set(key, value).map_err(|expected| parse_error(at, word, expected))?;
+            setting
+                .set(key, value)
+                .map_err(|expected| parse_error(at, word, expected))?;
         }
         if setting.brokers < setting.replication {
             let word = format!("replication={}", setting.replication);
-            return Err(parse_error(at, &word, format!("at most as many replicas as brokers ({})", setting.brokers)));
+            return Err(parse_error(
+                at,
+                &word,
+                format!("at most as many replicas as brokers ({})", setting.brokers),
+            ));
         }
-        setting.check_elr(&keys).map_err(|expected| parse_error(at, "elr=on", expected))?;
-        setting.check_controllers().map_err(|expected| parse_error(at, "combined=on", expected))?;
+        setting
+            .check_elr(&keys)
+            .map_err(|expected| parse_error(at, "elr=on", expected))?;
+        setting
+            .check_controllers()
+            .map_err(|expected| parse_error(at, "combined=on", expected))?;
         self.settings = Some(setting.clone());
         if let Some(leader) = setting.leader {
             self.broker(at, &leader.to_string())?;
@@ -169,7 +210,13 @@ impl CommandParser {
     }
 
     fn time(&mut self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
-        let [word] = rest else { return Err(parse_error(at, rest.get(1).unwrap_or(&""), "one span such as 10s")) };
+        let [word] = rest else {
+            return Err(parse_error(
+                at,
+                rest.get(1).unwrap_or(&""),
+                "one span such as 10s",
+            ));
+        };
         if let ("until", Ok(moment)) = (verb, word.parse()) {
             self.now = None;
             return Ok(Command::UntilNext(moment));
@@ -183,7 +230,8 @@ impl CommandParser {
             return Err(parse_error(
                 at,
                 word,
-                "`run SPAN`, because the time is unknown after `must converge`, `until plan` and `until request`",
+                "`run SPAN`, because the time is unknown after `must converge`, `until plan` and \
+                 `until request`",
             ));
         };
         if span < now {
@@ -200,10 +248,14 @@ impl CommandParser {
             parse_error(at, &word, expected.replace("a fault:", commands))
         })?;
         if let FaultKind::ClientLimit(..) = fault.kind {
-            let expected = "another fault, because only the real clusters of `tanist-lab` have this one";
+            let expected =
+                "another fault, because only the real clusters of `tanist-lab` have this one";
             return Err(parse_error(at, "client-limit", expected));
         }
-        fault.targets.iter().try_for_each(|target| self.exists(at, *target))?;
+        fault
+            .targets
+            .iter()
+            .try_for_each(|target| self.exists(at, *target))?;
         Ok(fault)
     }
 
@@ -211,15 +263,23 @@ impl CommandParser {
         match target {
             FaultTarget::Broker(broker) => self.broker(at, &broker.to_string()).map(|_| ()),
             FaultTarget::Controller(id) => {
-                let result = self.settings.as_ref().map_or(Ok(()), |setting| setting.check_controller(id));
+                let result = self
+                    .settings
+                    .as_ref()
+                    .map_or(Ok(()), |setting| setting.check_controller(id));
                 result.map_err(|expected| parse_error(at, &target.to_string(), expected))
             }
         }
     }
 
     fn broker(&self, at: usize, word: &str) -> Result<BrokerId, ScenarioError> {
-        let last = self.settings.as_ref().map_or(0, |setting| i32::from(setting.brokers));
-        let broker = word.strip_prefix('b').and_then(|digits| digits.parse().ok());
+        let last = self
+            .settings
+            .as_ref()
+            .map_or(0, |setting| i32::from(setting.brokers));
+        let broker = word
+            .strip_prefix('b')
+            .and_then(|digits| digits.parse().ok());
         broker
             .filter(|id| (1..=last).contains(id))
             .map(BrokerId)
@@ -227,17 +287,37 @@ impl CommandParser {
     }
 
     fn partition(&self, at: usize, word: &str) -> Result<u32, ScenarioError> {
-        let last = self.settings.as_ref().map_or(0, |setting| setting.partitions);
-        let number = word.strip_prefix('p').and_then(|digits| digits.parse().ok());
+        let last = self
+            .settings
+            .as_ref()
+            .map_or(0, |setting| setting.partitions);
+        let number = word
+            .strip_prefix('p')
+            .and_then(|digits| digits.parse().ok());
         number.filter(|number| *number < last).ok_or_else(|| {
-            parse_error(at, word, format!("a partition of this world: p0 to p{}", last.saturating_sub(1)))
+            parse_error(
+                at,
+                word,
+                format!(
+                    "a partition of this world: p0 to p{}",
+                    last.saturating_sub(1)
+                ),
+            )
         })
     }
 
-    fn external_change(&self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
+    fn external_change(
+        &self,
+        at: usize,
+        verb: &str,
+        rest: &[&str],
+    ) -> Result<Command, ScenarioError> {
         Ok(Command::ExternalChange(match (verb, rest) {
             ("reassign", [partition, "to", brokers]) => {
-                let list = brokers.split(',').map(|word| self.broker(at, word)).collect::<Result<Vec<_>, _>>()?;
+                let list = brokers
+                    .split(',')
+                    .map(|word| self.broker(at, word))
+                    .collect::<Result<Vec<_>, _>>()?;
                 let different: BTreeSet<_> = list.iter().collect();
                 if different.len() != list.len() {
                     return Err(parse_error(at, brokers, "each broker once"));
@@ -249,14 +329,17 @@ impl CommandParser {
             ("delete-topic", []) => ExternalChange::Delete,
             ("throttle", ["none"]) => ExternalChange::Throttle(None),
             ("throttle", [word]) => {
-                let rate =
-                    word.parse().map_err(|_not| parse_error(at, word, "bytes a second, such as 100000, or `none`"))?;
+                let rate = word.parse().map_err(|_not| {
+                    parse_error(at, word, "bytes a second, such as 100000, or `none`")
+                })?;
                 ExternalChange::Throttle(Some(rate))
             }
             ("unregister", [broker]) => ExternalChange::Unregister(self.broker(at, broker)?),
             ("min-isr", [word]) => {
                 let least = word.parse().ok().filter(|least| (1..=9).contains(least));
-                ExternalChange::MinIsr(least.ok_or_else(|| parse_error(at, word, "in-sync replicas: 1 to 9"))?)
+                ExternalChange::MinIsr(
+                    least.ok_or_else(|| parse_error(at, word, "in-sync replicas: 1 to 9"))?,
+                )
             }
             _ => {
                 let form = match verb {
@@ -267,7 +350,8 @@ impl CommandParser {
                     "unregister" => "BROKER",
                     _ => "",
                 };
-                let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, `throttle 100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
+                let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, `throttle \
+                                100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
                 return Err(parse_error(at, first_mismatch(rest, &[form]), expected));
             }
         }))
@@ -290,13 +374,22 @@ impl CommandParser {
             ["a", "ticket"] => Expectation::AlertLevel(Some(AlertLevel::Ticket)),
             ["only", "information"] => Expectation::AlertLevel(Some(AlertLevel::Information)),
             ["no", "alert"] => Expectation::AlertLevel(None),
-            [count, "alert" | "alerts"] => {
-                Expectation::AlertCount(count.parse().map_err(|_| parse_error(at, count, "a number of alerts"))?)
-            }
+            [count, "alert" | "alerts"] => Expectation::AlertCount(
+                count
+                    .parse()
+                    .map_err(|_| parse_error(at, count, "a number of alerts"))?,
+            ),
             ["violation", number] => Expectation::Violation(parse_invariant(at, number)?),
             other => {
-                let forms: Vec<String> = EXPECTATIONS.iter().map(|form| format!("`{form}`")).collect();
-                return Err(parse_error(at, first_mismatch(other, &EXPECTATIONS), forms.join(", ")));
+                let forms: Vec<String> = EXPECTATIONS
+                    .iter()
+                    .map(|form| format!("`{form}`"))
+                    .collect();
+                return Err(parse_error(
+                    at,
+                    first_mismatch(other, &EXPECTATIONS),
+                    forms.join(", "),
+                ));
             }
         }))
     }

@@ -1,4 +1,5 @@
-//! Parses the commands that do not depend on the settings of the world, and finds the wrong word in a command.
+//! Parses the commands that do not depend on the settings of the world, and finds the wrong word in
+//! a command.
 
 use std::time::Duration;
 
@@ -11,7 +12,9 @@ use tanist_model::ids::NodeId;
 use tanist_model::operator::RequestBody;
 use tanist_model::operator::chat::{Focus, Meaning};
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::replication::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_text::chat::{Context, Names, understand};
 
@@ -37,8 +40,9 @@ pub(super) const EXPECTATIONS: [&str; 15] = [
     "violation S2",
 ];
 
-/// Returns the first word that matches none of the forms, or an empty string if a word is missing. A word in a form
-/// matches itself. `b1` matches any number after the same letter, and a word in capitals matches any word.
+/// Returns the first word that matches none of the forms, or an empty string if a word is missing.
+/// A word in a form matches itself. `b1` matches any number after the same letter, and a word in
+/// capitals matches any word.
 pub(super) fn first_mismatch<'a>(words: &[&'a str], forms: &[&str]) -> &'a str {
     let numbered = |word: &str| {
         let mut letters = word.chars();
@@ -50,7 +54,12 @@ pub(super) fn first_mismatch<'a>(words: &[&'a str], forms: &[&str]) -> &'a str {
         let any = form.chars().all(|letter| letter.is_ascii_uppercase());
         any || form == word || numbered(form).is_some_and(|letter| numbered(word) == Some(letter))
     };
-    let fits = |form: &&str| form.split_whitespace().zip(words).take_while(|(form, word)| is_like(form, word)).count();
+    let fits = |form: &&str| {
+        form.split_whitespace()
+            .zip(words)
+            .take_while(|(form, word)| is_like(form, word))
+            .count()
+    };
     let most = forms.iter().map(fits).max().unwrap_or_default();
     words.get(most).copied().unwrap_or_default()
 }
@@ -60,20 +69,33 @@ pub(super) fn parse_invariant(at: usize, word: &str) -> Result<String, ScenarioE
         return Ok(word.to_owned());
     }
     let known: Vec<&str> = INVARIANTS.iter().map(|(number, _)| *number).collect();
-    Err(parse_error(at, word, format!("the number of an invariant: {}", known.join(", "))))
+    Err(parse_error(
+        at,
+        word,
+        format!("the number of an invariant: {}", known.join(", ")),
+    ))
 }
 
 pub(super) fn parse_duration(at: usize, word: &str) -> Result<Duration, ScenarioError> {
-    humantime::parse_duration(word).map_err(|_not| parse_error(at, word, "a span such as 250ms, 9s, 5m or 2h"))
+    humantime::parse_duration(word)
+        .map_err(|_not| parse_error(at, word, "a span such as 250ms, 9s, 5m or 2h"))
 }
 
 fn parse_node(at: usize, word: Option<&&str>) -> Result<NodeId, ScenarioError> {
     let word = word.copied().unwrap_or_default();
-    let id = word.strip_prefix('n').and_then(|digits| digits.parse().ok());
-    id.filter(|id| (1..=3).contains(id)).map(NodeId).ok_or_else(|| parse_error(at, word, "a Tanist node: n1, n2 or n3"))
+    let id = word
+        .strip_prefix('n')
+        .and_then(|digits| digits.parse().ok());
+    id.filter(|id| (1..=3).contains(id))
+        .map(NodeId)
+        .ok_or_else(|| parse_error(at, word, "a Tanist node: n1, n2 or n3"))
 }
 
-pub(super) fn parse_node_action(at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
+pub(super) fn parse_node_action(
+    at: usize,
+    verb: &str,
+    rest: &[&str],
+) -> Result<Command, ScenarioError> {
     let id = parse_node(at, rest.first())?;
     let what = match verb {
         "crash" => NodeAction::Crash,
@@ -92,7 +114,11 @@ pub(super) fn parse_node_action(at: usize, verb: &str, rest: &[&str]) -> Result<
     }
 }
 
-pub(super) fn parse_node_setting(at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
+pub(super) fn parse_node_setting(
+    at: usize,
+    verb: &str,
+    rest: &[&str],
+) -> Result<Command, ScenarioError> {
     let id = parse_node(at, rest.first())?;
     let after = rest.get(1..).unwrap_or_default();
     let forms: &[&str] = match verb {
@@ -107,20 +133,41 @@ pub(super) fn parse_node_setting(at: usize, verb: &str, rest: &[&str]) -> Result
         ("disk", ["full"]) => NodeAction::Disk(Some(DiskFault::Full)),
         ("disk", ["fails"]) => NodeAction::Disk(Some(DiskFault::SyncFails)),
         ("disk", ["corrupt"]) => NodeAction::Disk(Some(DiskFault::Corrupt)),
-        ("disk", ["slow", span]) => NodeAction::Disk(Some(DiskFault::Slow(parse_duration(at, span)?))),
-        ("disk", _) => return Err(parse_error(at, wrong_word, "good, stalls, full, fails, corrupt or slow SPAN")),
+        ("disk", ["slow", span]) => {
+            NodeAction::Disk(Some(DiskFault::Slow(parse_duration(at, span)?)))
+        }
+        ("disk", _) => {
+            return Err(parse_error(
+                at,
+                wrong_word,
+                "good, stalls, full, fails, corrupt or slow SPAN",
+            ));
+        }
         ("slow", [span]) => NodeAction::Slow(parse_duration(at, span)?),
         ("clock", ["rate", permille]) => {
-            let rate = permille.parse().ok().filter(|rate| (500..=2000).contains(rate));
-            NodeAction::ClockRate(
-                rate.ok_or_else(|| parse_error(at, permille, "permille of the true rate, 500 to 2000"))?,
-            )
+            let rate = permille
+                .parse()
+                .ok()
+                .filter(|rate| (500..=2000).contains(rate));
+            NodeAction::ClockRate(rate.ok_or_else(|| {
+                parse_error(at, permille, "permille of the true rate, 500 to 2000")
+            })?)
         }
         ("clock", ["jumps", word]) => {
-            let by = word.strip_suffix("ms").and_then(|digits| digits.parse().ok());
-            NodeAction::WallClockJump(by.ok_or_else(|| parse_error(at, word, "milliseconds such as -86400000ms"))?)
+            let by = word
+                .strip_suffix("ms")
+                .and_then(|digits| digits.parse().ok());
+            NodeAction::WallClockJump(
+                by.ok_or_else(|| parse_error(at, word, "milliseconds such as -86400000ms"))?,
+            )
         }
-        (_, _) => return Err(parse_error(at, wrong_word, "`rate PERMILLE` or `jumps MILLISECONDSms` (slow: a span)")),
+        (_, _) => {
+            return Err(parse_error(
+                at,
+                wrong_word,
+                "`rate PERMILLE` or `jumps MILLISECONDSms` (slow: a span)",
+            ));
+        }
     };
     Ok(Command::Node(id, what))
 }
@@ -128,7 +175,11 @@ pub(super) fn parse_node_setting(at: usize, verb: &str, rest: &[&str]) -> Result
 pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
     let (from, to) = (parse_node(at, rest.first())?, parse_node(at, rest.get(1))?);
     if from == to {
-        return Err(parse_error(at, &to.to_string(), format!("another node than {from}")));
+        return Err(parse_error(
+            at,
+            &to.to_string(),
+            format!("another node than {from}"),
+        ));
     }
     let mut fault = LinkFault::default();
     for word in rest.get(2..).unwrap_or_default() {
@@ -145,31 +196,66 @@ pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioEr
             Some(("duplicate", value)) => fault.duplicate_permille = permille(value)?,
             Some(("delay", value)) => fault.delay_max = parse_duration(at, value)?,
             Some(_) | None => {
-                return Err(parse_error(at, word, "cut, loss=PERMILLE, duplicate=PERMILLE or delay=SPAN"));
+                return Err(parse_error(
+                    at,
+                    word,
+                    "cut, loss=PERMILLE, duplicate=PERMILLE or delay=SPAN",
+                ));
             }
         }
     }
     Ok(Command::Link(from, to, fault))
 }
 
-fn parse_change<'a>(at: usize, rest: &'a [&'a str]) -> Result<(ChangeAction, &'a [&'a str]), ScenarioError> {
-    const WANTED: &str =
-        "`change replicas 2`, `change drain b1`, `change balance leaders`, `change approve` or similar";
+fn parse_change<'a>(
+    at: usize,
+    rest: &'a [&'a str],
+) -> Result<(ChangeAction, &'a [&'a str]), ScenarioError> {
+    const WANTED: &str = "`change replicas 2`, `change drain b1`, `change balance leaders`, `change approve` or \
+                          similar";
     let error = |word: &str| parse_error(at, word, WANTED);
     Ok(match rest {
-        ["replicas", count, rest @ ..] => (ChangeAction::Replicas(count.parse().map_err(|_| error(count))?), rest),
-        ["partitions", total, rest @ ..] => (ChangeAction::Partitions(total.parse().map_err(|_| error(total))?), rest),
-        ["drain", id, rest @ ..] => (ChangeAction::Drain(id.parse().map_err(|_| error(id))?), rest),
-        ["return", id, rest @ ..] => (ChangeAction::Return(id.parse().map_err(|_| error(id))?), rest),
-        ["demote", id, "for", lasts, rest @ ..] => {
-            (ChangeAction::Demote(id.parse().map_err(|_| error(id))?, Some(parse_duration(at, lasts)?)), rest)
-        }
-        ["demote", id, rest @ ..] => (ChangeAction::Demote(id.parse().map_err(|_| error(id))?, None), rest),
-        ["promote", id, rest @ ..] => (ChangeAction::Promote(id.parse().map_err(|_| error(id))?), rest),
+        ["replicas", count, rest @ ..] => (
+            ChangeAction::Replicas(count.parse().map_err(|_| error(count))?),
+            rest,
+        ),
+        ["partitions", total, rest @ ..] => (
+            ChangeAction::Partitions(total.parse().map_err(|_| error(total))?),
+            rest,
+        ),
+        ["drain", id, rest @ ..] => (
+            ChangeAction::Drain(id.parse().map_err(|_| error(id))?),
+            rest,
+        ),
+        ["return", id, rest @ ..] => (
+            ChangeAction::Return(id.parse().map_err(|_| error(id))?),
+            rest,
+        ),
+        ["demote", id, "for", lasts, rest @ ..] => (
+            ChangeAction::Demote(
+                id.parse().map_err(|_| error(id))?,
+                Some(parse_duration(at, lasts)?),
+            ),
+            rest,
+        ),
+        ["demote", id, rest @ ..] => (
+            ChangeAction::Demote(id.parse().map_err(|_| error(id))?, None),
+            rest,
+        ),
+        ["promote", id, rest @ ..] => (
+            ChangeAction::Promote(id.parse().map_err(|_| error(id))?),
+            rest,
+        ),
         ["balance", "leaders", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Leaders), rest),
         ["balance", "replicas", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Replicas), rest),
-        ["min-isr", least, rest @ ..] => (ChangeAction::MinIsr(least.parse().map_err(|_| error(least))?), rest),
-        ["mode", mode, rest @ ..] => (ChangeAction::Mode(mode.parse().map_err(|_| error(mode))?), rest),
+        ["min-isr", least, rest @ ..] => (
+            ChangeAction::MinIsr(least.parse().map_err(|_| error(least))?),
+            rest,
+        ),
+        ["mode", mode, rest @ ..] => (
+            ChangeAction::Mode(mode.parse().map_err(|_| error(mode))?),
+            rest,
+        ),
         ["approve", rest @ ..] => (ChangeAction::Approve, rest),
         ["reject", rest @ ..] => (ChangeAction::Reject, rest),
         ["pause", rest @ ..] => (ChangeAction::Pause, rest),
@@ -179,44 +265,75 @@ fn parse_change<'a>(at: usize, rest: &'a [&'a str]) -> Result<(ChangeAction, &'a
     })
 }
 
-pub(super) fn parse_operator_action(at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
-    let broker = |word: &str| word.parse().map_err(|_| parse_error(at, word, "a broker such as b1"));
+pub(super) fn parse_operator_action(
+    at: usize,
+    verb: &str,
+    rest: &[&str],
+) -> Result<Command, ScenarioError> {
+    let broker = |word: &str| {
+        word.parse()
+            .map_err(|_| parse_error(at, word, "a broker such as b1"))
+    };
     let (action, rest) = match (verb, rest) {
         ("approve", rest) => (OperatorAction::Approve, rest),
         ("reject", rest) => (OperatorAction::Reject, rest),
         ("pause", rest) => (OperatorAction::Pause, rest),
         ("resume", rest) => (OperatorAction::Resume, rest),
-        ("maintenance", [id, "for", lasts, rest @ ..]) => {
-            (OperatorAction::BeginMaintenance(broker(id)?, parse_duration(at, lasts)?), rest)
-        }
+        ("maintenance", [id, "for", lasts, rest @ ..]) => (
+            OperatorAction::BeginMaintenance(broker(id)?, parse_duration(at, lasts)?),
+            rest,
+        ),
         ("end-maintenance", [id, rest @ ..]) => (OperatorAction::EndMaintenance(broker(id)?), rest),
         ("maintenance" | "end-maintenance", rest) => {
-            return Err(parse_error(at, first_mismatch(rest, &["b1 for 2h"]), "`maintenance b1 for 2h by NAME`"));
+            return Err(parse_error(
+                at,
+                first_mismatch(rest, &["b1 for 2h"]),
+                "`maintenance b1 for 2h by NAME`",
+            ));
         }
         ("change", rest) => {
             let (action, rest) = parse_change(at, rest)?;
             (OperatorAction::Change(action), rest)
         }
         (_, [incident, rest @ ..]) => (
-            OperatorAction::Undo(incident.parse().map_err(|_| parse_error(at, incident, "an incident such as inc-4"))?),
+            OperatorAction::Undo(
+                incident
+                    .parse()
+                    .map_err(|_| parse_error(at, incident, "an incident such as inc-4"))?,
+            ),
             rest,
         ),
         (_, []) => return Err(parse_error(at, "", "an incident such as inc-4")),
     };
     match rest {
-        ["by", by] => Ok(Command::Operator { by: (*by).to_owned(), via: NodeId(1), action }),
-        ["by", by, "via", via] => {
-            Ok(Command::Operator { by: (*by).to_owned(), via: parse_node(at, Some(via))?, action })
-        }
-        other => Err(parse_error(at, first_mismatch(other, &["by NAME via n2"]), "`by NAME` or `by NAME via n2`")),
+        ["by", by] => Ok(Command::Operator {
+            by: (*by).to_owned(),
+            via: NodeId(1),
+            action,
+        }),
+        ["by", by, "via", via] => Ok(Command::Operator {
+            by: (*by).to_owned(),
+            via: parse_node(at, Some(via))?,
+            action,
+        }),
+        other => Err(parse_error(
+            at,
+            first_mismatch(other, &["by NAME via n2"]),
+            "`by NAME` or `by NAME via n2`",
+        )),
     }
 }
 /// Reads a question as the command line writes it, or in plain English.
 pub(super) fn parse_question(words: &[&str]) -> Option<RequestBody> {
     read_command(words).or_else(|| {
         let (names, focus) = (Names::default(), Focus::default());
-        let context = Context { names: &names, focus: &focus, now: jiff::civil::DateTime::MIN };
-        let Meaning::Command(command) = understand(&words.join(" ").parse().ok()?, context).meaning else {
+        let context = Context {
+            names: &names,
+            focus: &focus,
+            now: jiff::civil::DateTime::MIN,
+        };
+        let Meaning::Command(command) = understand(&words.join(" ").parse().ok()?, context).meaning
+        else {
             return None;
         };
         read_command(&command.split_whitespace().skip(1).collect::<Vec<_>>())
@@ -230,7 +347,9 @@ fn read_command(words: &[&str]) -> Option<RequestBody> {
             topic: None,
             problem,
             filter: PartitionFilter::default(),
-            page: PartitionPage::Worst { limit: PARTITIONS_MAX },
+            page: PartitionPage::Worst {
+                limit: PARTITIONS_MAX,
+            },
         })
     };
     Some(match words {
@@ -245,10 +364,13 @@ fn read_command(words: &[&str]) -> Option<RequestBody> {
         }),
         ["risks"] => RequestBody::Risks,
         ["whatif", "--all"] => RequestBody::WhatIf(WhatIf::default()),
-        ["whatif", failed] => {
-            RequestBody::WhatIf(WhatIf { failed: [failed.parse().ok()?].into(), ..WhatIf::default() })
-        }
-        ["why", question @ ..] => RequestBody::Why { question: question.join(" ").parse().ok()? },
+        ["whatif", failed] => RequestBody::WhatIf(WhatIf {
+            failed: [failed.parse().ok()?].into(),
+            ..WhatIf::default()
+        }),
+        ["why", question @ ..] => RequestBody::Why {
+            question: question.join(" ").parse().ok()?,
+        },
         ["advise"] => RequestBody::Change(ChangeCommand::Advise),
         ["change", "list"] => RequestBody::Change(ChangeCommand::List),
         _ => return None,

@@ -6,8 +6,8 @@ use crate::checks::Violation;
 use crate::clock::TRUE_RATE;
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
-    Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request, ThrottleRates,
-    ThrottledReplicas,
+    Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request,
+    ThrottleRates, ThrottledReplicas,
 };
 use crate::never_worse::{OutageComparison, judge};
 use crate::world::{NodeFaultError, TimelineEvent, World};
@@ -21,7 +21,9 @@ use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
 
-use super::command::{ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span};
+use super::command::{
+    ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span,
+};
 use super::settings::WorldSettings;
 use super::timeline::Timeline;
 
@@ -55,16 +57,26 @@ pub struct Player {
 impl Player {
     /// Returns a player that measures outages and records the commands.
     pub(super) fn with_measurement() -> Self {
-        Self { history: Some(Vec::new()), ..Self::default() }
+        Self {
+            history: Some(Vec::new()),
+            ..Self::default()
+        }
     }
 
     /// Returns a player that can play these commands. It measures outages only if they need that.
     pub fn for_commands<'a>(commands: impl IntoIterator<Item = &'a Command>) -> Self {
-        let compares = commands.into_iter().any(|command| *command == Command::Expect(Expectation::NeverWorse));
-        if compares { Self::with_measurement() } else { Self::default() }
+        let compares = commands
+            .into_iter()
+            .any(|command| *command == Command::Expect(Expectation::NeverWorse));
+        if compares {
+            Self::with_measurement()
+        } else {
+            Self::default()
+        }
     }
 
-    /// Returns a player after the same faults without Tanist. Each command takes as long as in the first run.
+    /// Returns a player after the same faults without Tanist. Each command takes as long as in the
+    /// first run.
     pub(super) fn with_kafka_alone(history: &[(Command, Timestamp)]) -> Self {
         let mut player = Self::with_measurement();
         for (command, ended_at) in history {
@@ -80,15 +92,22 @@ impl Player {
 
     fn compare_with_kafka_alone(&mut self, world: &World) -> Option<String> {
         let alone = Self::with_kafka_alone(self.history());
-        let (Some(with_tanist), Some(kafka_alone)) = (world.experience(), alone.world().and_then(World::experience))
-        else {
+        let (Some(with_tanist), Some(kafka_alone)) = (
+            world.experience(),
+            alone.world().and_then(World::experience),
+        ) else {
             return Some(self.note_failure("outages are not measured in this run".to_owned()));
         };
 
         let judgement = self.judgement.insert(judge(with_tanist, kafka_alone));
         match judgement.harm.clone() {
             Some(description) if self.muted.as_deref() != Some("S16") => {
-                self.note_violation(Err(Violation { invariant: "S16", at: world.now(), node: None, description }))
+                self.note_violation(Err(Violation {
+                    invariant: "S16",
+                    at: world.now(),
+                    node: None,
+                    description,
+                }))
             }
             _ => Some(format!("yes: {}", judgement.verdict)),
         }
@@ -99,10 +118,13 @@ impl Player {
         self.history.as_deref().unwrap_or_default()
     }
 
-    /// Notes a command that has just ended. Kafka alone gets no fast failover, so a fault that such a request has set off is noted
-    /// as a command of its own, and begins at the same time in both runs.
+    /// Notes a command that has just ended. Kafka alone gets no fast failover, so a fault that such
+    /// a request has set off is noted as a command of its own, and begins at the same time in both
+    /// runs.
     fn record_command(&mut self, command: &Command, world: &mut World) {
-        let Some(history) = self.history.as_mut() else { return };
+        let Some(history) = self.history.as_mut() else {
+            return;
+        };
         let mut current = command.clone();
         for (at, fault) in world.take_triggered_faults() {
             history.push((current, at));
@@ -125,7 +147,9 @@ impl Player {
                 setting.brokers, setting.partitions
             )];
         }
-        if self.violation.is_some() && !matches!(command, Command::Expect(Expectation::Violation(_))) {
+        if self.violation.is_some()
+            && !matches!(command, Command::Expect(Expectation::Violation(_)))
+        {
             return vec!["not run: an invariant has been violated".to_owned()];
         }
         let Some(mut world) = self.world.take() else {
@@ -143,7 +167,9 @@ impl Player {
     }
 
     pub fn advance(&mut self, span: Duration) -> Vec<String> {
-        let Some(mut world) = self.world.take_if(|_| self.violation.is_none()) else { return Vec::new() };
+        let Some(mut world) = self.world.take_if(|_| self.violation.is_none()) else {
+            return Vec::new();
+        };
         let answer = self.execute(&mut world, &Command::Run(span));
         let mut lines = self.timeline_lines(&mut world);
         self.world = Some(world);
@@ -170,15 +196,22 @@ impl Player {
     fn timeline_lines(&mut self, world: &mut World) -> Vec<String> {
         let start = self.start;
         let events = world.take_timeline();
-        self.records.extend(events.iter().filter_map(|(_, event)| match event {
-            TimelineEvent::RecordCommitted(index, record) => Some((*index, record.as_ref().clone())),
-            _ => None,
-        }));
+        self.records
+            .extend(events.iter().filter_map(|(_, event)| match event {
+                TimelineEvent::RecordCommitted(index, record) => {
+                    Some((*index, record.as_ref().clone()))
+                }
+                _ => None,
+            }));
         let since_start = |at: Timestamp| Timestamp(at.0.saturating_sub(start.0));
-        events.iter().filter_map(|(at, event)| self.timeline.format_event(since_start(*at), event)).collect()
+        events
+            .iter()
+            .filter_map(|(at, event)| self.timeline.format_event(since_start(*at), event))
+            .collect()
     }
 
-    /// Plays a command and returns the events. After `must converge`, an open plan or incident is a violation.
+    /// Plays a command and returns the events. After `must converge`, an open plan or incident is a
+    /// violation.
     pub fn run(&mut self, command: &Command) -> Vec<(Timestamp, TimelineEvent)> {
         if let Command::World(setting) = command {
             let mut world = self.start_world(setting);
@@ -186,10 +219,14 @@ impl Player {
             self.world = Some(world);
             return Vec::new();
         }
-        let Some(mut world) = self.world.take() else { return Vec::new() };
+        let Some(mut world) = self.world.take() else {
+            return Vec::new();
+        };
         let _ = self.execute(&mut world, command);
         self.record_command(command, &mut world);
-        if let (Command::Converge(_), None, Some(unfinished)) = (command, &self.violation, world.unfinished()) {
+        if let (Command::Converge(_), None, Some(unfinished)) =
+            (command, &self.violation, world.unfinished())
+        {
             self.violation = Some(unfinished);
         }
         let events = world.take_timeline();
@@ -197,11 +234,14 @@ impl Player {
         events
     }
 
-    /// Plays faults and changes of other tools, and lets time pass until `until`. Skips operator requests and
-    /// expectations.
+    /// Plays faults and changes of other tools, and lets time pass until `until`. Skips operator
+    /// requests and expectations.
     fn replay_faults(&mut self, command: &Command, until: Timestamp) {
         if let Command::World(setting) = command {
-            let mut world = self.start_world(&WorldSettings { operator_interval: None, ..(**setting).clone() });
+            let mut world = self.start_world(&WorldSettings {
+                operator_interval: None,
+                ..(**setting).clone()
+            });
             for node in [1, 2, 3].map(NodeId) {
                 // All nodes of a new world run.
                 let _ = world.crash(node);
@@ -209,7 +249,9 @@ impl Player {
             self.world = Some(world);
             return;
         }
-        let Some(mut world) = self.world.take() else { return };
+        let Some(mut world) = self.world.take() else {
+            return;
+        };
         if let Command::Inflict(_) | Command::Heal(_) | Command::ExternalChange(_) = command {
             // Impossible commands were reported when the scenario was played first.
             let _ = self.execute(&mut world, command);
@@ -253,9 +295,10 @@ impl Player {
             Command::UntilNext(moment) => {
                 match world.run_until_event(|event| is_moment(*moment, event), MOMENT_TIMEOUT) {
                     Ok(true) => None,
-                    Ok(false) => {
-                        Some(self.note_failure(format!("there is no {moment} within {}", Span(MOMENT_TIMEOUT))))
-                    }
+                    Ok(false) => Some(self.note_failure(format!(
+                        "there is no {moment} within {}",
+                        Span(MOMENT_TIMEOUT)
+                    ))),
                     Err(violation) => self.note_violation(Err(violation)),
                 }
             }
@@ -305,12 +348,20 @@ impl Player {
                 Ok("continues")
             }
             NodeAction::Disk(fault) => {
-                let message = if fault.is_some() { "has a disk fault" } else { "has a healthy disk again" };
+                let message = if fault.is_some() {
+                    "has a disk fault"
+                } else {
+                    "has a healthy disk again"
+                };
                 world.set_disk_fault(node, fault).map(|()| message)
             }
             NodeAction::Slow(each) => {
                 world.set_processing_delay(node, each);
-                Ok(if each.is_zero() { "runs at normal speed again" } else { "runs slowly" })
+                Ok(if each.is_zero() {
+                    "runs at normal speed again"
+                } else {
+                    "runs slowly"
+                })
             }
             NodeAction::ClockRate(permille) => {
                 world.set_clock_rate(node, permille.saturating_mul(TRUE_RATE / 1000));
@@ -322,7 +373,11 @@ impl Player {
             }
             NodeAction::Isolate(cut) => {
                 world.set_isolation(node, cut);
-                Ok(if cut == crate::net::Cut::Yes { "is cut off from the others" } else { "is connected again" })
+                Ok(if cut == crate::net::Cut::Yes {
+                    "is cut off from the others"
+                } else {
+                    "is connected again"
+                })
             }
             NodeAction::PauseFile(file) => {
                 world.set_pause_file(node, file);
@@ -339,16 +394,30 @@ impl Player {
         })
     }
 
-    fn operator_action(&mut self, world: &mut World, by: &str, via: NodeId, action: &OperatorAction) -> Option<String> {
-        let Ok(reason) = "because a scenario says so".parse::<Reason>() else { return None };
+    fn operator_action(
+        &mut self,
+        world: &mut World,
+        by: &str,
+        via: NodeId,
+        action: &OperatorAction,
+    ) -> Option<String> {
+        let Ok(reason) = "because a scenario says so".parse::<Reason>() else {
+            return None;
+        };
         let body = match action {
             OperatorAction::Pause => RequestBody::Pause { reason },
             OperatorAction::Resume => RequestBody::Resume,
-            OperatorAction::BeginMaintenance(broker, lasts) => {
-                RequestBody::BeginMaintenance { brokers: [*broker].into(), lasts: *lasts, reason }
-            }
-            OperatorAction::EndMaintenance(broker) => RequestBody::EndMaintenance { brokers: [*broker].into() },
-            OperatorAction::Undo(incident) => RequestBody::Undo { incident: *incident },
+            OperatorAction::BeginMaintenance(broker, lasts) => RequestBody::BeginMaintenance {
+                brokers: [*broker].into(),
+                lasts: *lasts,
+                reason,
+            },
+            OperatorAction::EndMaintenance(broker) => RequestBody::EndMaintenance {
+                brokers: [*broker].into(),
+            },
+            OperatorAction::Undo(incident) => RequestBody::Undo {
+                incident: *incident,
+            },
             OperatorAction::Change(action) => match change_command(world, *action, reason) {
                 Some(command) => RequestBody::Change(command),
                 None => return Some(self.note_failure("there is no change".to_owned())),
@@ -371,34 +440,67 @@ impl Player {
     /// Answers a question as the command line does.
     fn ask(&mut self, world: &mut World, request: &RequestBody) -> String {
         if let RequestBody::Why { question } = request {
-            let mut explanation = why(question, &self.records, ReadFrom::START, DEFAULT_SESSION_TIMEOUT);
+            let mut explanation = why(
+                question,
+                &self.records,
+                ReadFrom::START,
+                DEFAULT_SESSION_TIMEOUT,
+            );
             let monitor = world.leader().and_then(|leader| world.monitor(leader));
             if let Some(broker) = question.only_broker()
-                && let Some(view) = monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))
+                && let Some(view) =
+                    monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))
             {
                 let state = world.leader().and_then(|leader| world.state_of(leader));
                 let incidents = state.into_iter().flat_map(|state| state.incidents.values());
-                add_leadership(&mut explanation, &view, &incidents.map(|incident| incident.finding.broker).collect());
+                add_leadership(
+                    &mut explanation,
+                    &view,
+                    &incidents.map(|incident| incident.finding.broker).collect(),
+                );
             }
             return shown(&OperatorResponse::Explained(explanation));
         }
         let leader = world.leader().unwrap_or(NodeId(1));
         let ticket = world.send_operator_request(leader, "olga", request.clone());
         self.violation = self.violation.take().or(world.run_for(REQUEST_TIME).err());
-        world.take_answer(ticket).map_or_else(|| "no answer".to_owned(), |answer| shown(&answer))
+        world
+            .take_answer(ticket)
+            .map_or_else(|| "no answer".to_owned(), |answer| shown(&answer))
     }
 
     fn external_change(&mut self, world: &mut World, what: &ExternalChange) -> Option<String> {
-        let topic = world.kafka().truth().topics().next().map(|(id, _)| id).unwrap_or_default();
+        let topic = world
+            .kafka()
+            .truth()
+            .topics()
+            .next()
+            .map(|(id, _)| id)
+            .unwrap_or_default();
         let requests = match what {
             ExternalChange::Reassign(partition, brokers) => {
                 let partition = partition_of(topic, *partition);
-                let reassignments = vec![Reassignment { partition, replicas: Some(brokers.clone()) }];
-                vec![Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed }.into()]
+                let reassignments = vec![Reassignment {
+                    partition,
+                    replicas: Some(brokers.clone()),
+                }];
+                vec![
+                    Request::Reassign {
+                        reassignments,
+                        factor_change: ReplicationFactorChange::Allowed,
+                    }
+                    .into(),
+                ]
             }
             ExternalChange::Elect(kind) => {
                 let partitions = world.kafka().truth().partitions().collect();
-                vec![Request::ElectLeaders { kind: *kind, partitions }.into()]
+                vec![
+                    Request::ElectLeaders {
+                        kind: *kind,
+                        partitions,
+                    }
+                    .into(),
+                ]
             }
             ExternalChange::Delete => vec![ClusterRequest::DeleteTopic(topic)],
             ExternalChange::Throttle(per_s) => {
@@ -408,7 +510,10 @@ impl Player {
                 throttle_requests(world, topic, *per_s)
             }
             ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
-            ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr { topic, min_isr: *min_isr }],
+            ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr {
+                topic,
+                min_isr: *min_isr,
+            }],
         };
         let Some(active) = world.kafka().truth().active_controller() else {
             return Some(self.note_failure("no controller is active".to_owned()));
@@ -422,28 +527,37 @@ impl Player {
         let topic = truth.topics().next().map(|(id, _)| id).unwrap_or_default();
         let holds = match what {
             Expectation::LeadsNothing(broker) => !truth.leads(*broker),
-            Expectation::LedBy(partition, broker) => truth.leader(partition_of(topic, *partition)) == Some(*broker),
-            Expectation::AllServe => {
-                truth.partitions().all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients))
+            Expectation::LedBy(partition, broker) => {
+                truth.leader(partition_of(topic, *partition)) == Some(*broker)
             }
+            Expectation::AllServe => truth
+                .partitions()
+                .all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients)),
             Expectation::BusyServe => truth
                 .partitions()
                 .filter(|id| truth.is_written(*id))
                 .all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients)),
-            Expectation::Blocked(partition) => {
-                !truth.accepts_writes(partition_of(topic, *partition), Acks::All, Listener::Clients)
-            }
+            Expectation::Blocked(partition) => !truth.accepts_writes(
+                partition_of(topic, *partition),
+                Acks::All,
+                Listener::Clients,
+            ),
             Expectation::NothingLost => world.nothing_lost(),
             Expectation::NothingSent => world.statistics().change_requests == 0,
             Expectation::NeverWorse => return self.compare_with_kafka_alone(world),
             Expectation::HasLeader => world.leader().is_some(),
             Expectation::AlertLevel(level) => world.alert_level() == *level,
             Expectation::AlertCount(count) => world.alert_count() == *count,
-            Expectation::Violation(number) => {
-                self.violation.as_ref().is_some_and(|violation| violation.invariant == number.as_str())
-            }
+            Expectation::Violation(number) => self
+                .violation
+                .as_ref()
+                .is_some_and(|violation| violation.invariant == number.as_str()),
         };
-        Some(if holds { "yes".to_owned() } else { self.note_failure(format!("expected {what}")) })
+        Some(if holds {
+            "yes".to_owned()
+        } else {
+            self.note_failure(format!("expected {what}"))
+        })
     }
 
     fn converge(&mut self, world: &mut World, within: Duration) -> Option<String> {
@@ -465,8 +579,10 @@ impl Player {
                 return Some(format!("all plans and incidents have ended after {took}s"));
             }
         }
-        let reason =
-            last.map_or_else(|| "the time limit is zero".to_owned(), |violation| violation.description.clone());
+        let reason = last.map_or_else(
+            || "the time limit is zero".to_owned(),
+            |violation| violation.description.clone(),
+        );
         Some(self.note_failure(format!("not ended within {}s: {reason}", within.as_secs())))
     }
 }
@@ -483,21 +599,49 @@ fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
 
 /// Returns the request for an action that concerns the only topic, or the newest change.
 fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option<ChangeCommand> {
-    let topic = || world.kafka().truth().topics().next()?.1.parse::<TopicName>().ok();
-    let newest = || world.state_of(world.leader()?)?.changes.last_key_value().map(|(id, _)| *id);
+    let topic = || {
+        world
+            .kafka()
+            .truth()
+            .topics()
+            .next()?
+            .1
+            .parse::<TopicName>()
+            .ok()
+    };
+    let newest = || {
+        world
+            .state_of(world.leader()?)?
+            .changes
+            .last_key_value()
+            .map(|(id, _)| *id)
+    };
     let request = match action {
-        ChangeAction::Replicas(count) => ChangeRequest::Replicas { topic: topic()?, count, internal: false },
-        ChangeAction::Partitions(total) => {
-            ChangeRequest::Partitions { topic: topic()?, count: PartitionCount::To(total) }
-        }
+        ChangeAction::Replicas(count) => ChangeRequest::Replicas {
+            topic: topic()?,
+            count,
+            internal: false,
+        },
+        ChangeAction::Partitions(total) => ChangeRequest::Partitions {
+            topic: topic()?,
+            count: PartitionCount::To(total),
+        },
         ChangeAction::Drain(broker) => ChangeRequest::Drain { broker },
         ChangeAction::Return(broker) => ChangeRequest::Return { broker },
         ChangeAction::Demote(broker, lasts) => {
             let end = lasts.map_or(DemotionEnd::OnRequest, |lasts| DemotionEnd::After { lasts });
-            ChangeRequest::Demote { brokers: [broker].into(), end }
+            ChangeRequest::Demote {
+                brokers: [broker].into(),
+                end,
+            }
         }
-        ChangeAction::Promote(broker) => ChangeRequest::Promote { brokers: [broker].into() },
-        ChangeAction::Balance(what) => ChangeRequest::Balance { what, bytes_max: None },
+        ChangeAction::Promote(broker) => ChangeRequest::Promote {
+            brokers: [broker].into(),
+        },
+        ChangeAction::Balance(what) => ChangeRequest::Balance {
+            what,
+            bytes_max: None,
+        },
         ChangeAction::MinIsr(least) => ChangeRequest::Setting {
             topic: topic()?,
             name: "min.insync.replicas".to_owned(),
@@ -511,22 +655,42 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
         },
         ChangeAction::Undo => ChangeRequest::Undo { change: newest()? },
         ChangeAction::Approve => return Some(ChangeCommand::Approve { change: newest()? }),
-        ChangeAction::Reject => return Some(ChangeCommand::Reject { change: newest()?, reason }),
-        ChangeAction::Pause => return Some(ChangeCommand::Pause { change: newest()?, reason }),
+        ChangeAction::Reject => {
+            return Some(ChangeCommand::Reject {
+                change: newest()?,
+                reason,
+            });
+        }
+        ChangeAction::Pause => {
+            return Some(ChangeCommand::Pause {
+                change: newest()?,
+                reason,
+            });
+        }
         ChangeAction::Resume => return Some(ChangeCommand::Resume { change: newest()? }),
     };
     Some(ChangeCommand::propose(request))
 }
 
-/// Runs `tanist undo` for a broker that is suspected or whose failback was rejected, as its ticket asks people to.
+/// Runs `tanist undo` for a broker that is suspected or whose failback was rejected, as its ticket
+/// asks people to.
 fn repeat_failed_failback(world: &mut World) {
     let Some(leader) = world.leader() else { return };
-    let Some(state) = world.state_of(leader) else { return };
-    let is_suspected = |broker| state.brokers.get(&broker).is_some_and(|record| !record.suspicions.is_empty());
+    let Some(state) = world.state_of(leader) else {
+        return;
+    };
+    let is_suspected = |broker| {
+        state
+            .brokers
+            .get(&broker)
+            .is_some_and(|record| !record.suspicions.is_empty())
+    };
     let failed = state
         .incidents
         .iter()
-        .filter(|(_, incident)| is_suspected(incident.finding.broker) || !incident.rejected_plans.is_empty())
+        .filter(|(_, incident)| {
+            is_suspected(incident.finding.broker) || !incident.rejected_plans.is_empty()
+        })
         .map(|(id, _)| *id)
         .min();
     if let Some(incident) = failed {
@@ -534,39 +698,72 @@ fn repeat_failed_failback(world: &mut World) {
     }
 }
 
-/// Runs `tanist change return` if somebody has rejected that request, as the ticket about the lost replicas asks people to.
+/// Runs `tanist change return` if somebody has rejected that request, as the ticket about the lost
+/// replicas asks people to.
 fn repeat_rejected_return(world: &mut World) {
     let Some(leader) = world.leader() else { return };
-    let changes = world.state_of(leader).into_iter().flat_map(|state| state.changes.values());
-    let newest = changes.rev().find(|change| matches!(change.plan.request, ChangeRequest::Return { .. }));
+    let changes = world
+        .state_of(leader)
+        .into_iter()
+        .flat_map(|state| state.changes.values());
+    let newest = changes
+        .rev()
+        .find(|change| matches!(change.plan.request, ChangeRequest::Return { .. }));
     let rejected = newest.filter(|change| matches!(change.status, ChangeStatus::Rejected { .. }));
     if let Some(request) = rejected.map(|change| change.plan.request.clone()) {
-        world.send_operator_request(leader, "bob", RequestBody::Change(ChangeCommand::propose(request)));
+        world.send_operator_request(
+            leader,
+            "bob",
+            RequestBody::Change(ChangeCommand::propose(request)),
+        );
     }
 }
 
 fn newest_pending_approval(world: &World) -> Option<DigestPrefix> {
     let state = world.state_of(world.leader()?)?;
-    let (digest, _) = state.pending_approvals.iter().max_by_key(|(_, pending)| pending.record)?;
+    let (digest, _) = state
+        .pending_approvals
+        .iter()
+        .max_by_key(|(_, pending)| pending.record)?;
     digest.to_string().parse().ok()
 }
 
 /// Returns the requests that `kafka-configs` would send to limit replication.
 fn throttle_requests(world: &World, topic: TopicId, per_s: Option<u64>) -> Vec<ClusterRequest> {
-    let copies = || if per_s.is_some() { ReplicaSelection::All } else { ReplicaSelection::None };
-    let rates = ThrottleRates { leader_bytes_per_s: per_s, follower_bytes_per_s: per_s };
+    let copies = || {
+        if per_s.is_some() {
+            ReplicaSelection::All
+        } else {
+            ReplicaSelection::None
+        }
+    };
+    let rates = ThrottleRates {
+        leader_bytes_per_s: per_s,
+        follower_bytes_per_s: per_s,
+    };
     let brokers = world.kafka().truth().registrations().into_keys();
     let rates = brokers.map(|broker| ClusterRequest::SetThrottleRates { broker, rates });
-    let throttled = ThrottledReplicas { leader: copies(), follower: copies() };
-    std::iter::once(ClusterRequest::SetThrottledReplicas { topic, throttled }).chain(rates).collect()
+    let throttled = ThrottledReplicas {
+        leader: copies(),
+        follower: copies(),
+    };
+    std::iter::once(ClusterRequest::SetThrottledReplicas { topic, throttled })
+        .chain(rates)
+        .collect()
 }
 
 /// Returns an answer without blank lines, because these end the output of a command.
 fn shown(response: &OperatorResponse) -> String {
     let text = answer(response, Style::plain(120));
-    text.lines().filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+    text.lines()
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 fn partition_of(topic: TopicId, number: u32) -> PartitionId {
-    PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) }
+    PartitionId {
+        topic,
+        number: i32::try_from(number).unwrap_or(i32::MAX),
+    }
 }

@@ -1,5 +1,6 @@
-//! The settings of a simulated world, such as `seed=7 brokers=4 partitions=6 replication=3 mode=auto`. Everything else
-//! has the defaults of Kafka and Tanist.
+//! The settings of a simulated world, such as
+//! `seed=7 brokers=4 partitions=6 replication=3 mode=auto`. Everything else has the defaults of
+//! Kafka and Tanist.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -57,7 +58,8 @@ pub struct WorldSettings {
     pub isolates: bool,
     /// The leader of all partitions. `None` spreads them.
     pub leader: Option<BrokerId>,
-    /// How often an operator approves pending plans and restarts unregistered brokers. `None` means never.
+    /// How often an operator approves pending plans and restarts unregistered brokers. `None` means
+    /// never.
     pub operator_interval: Option<Duration>,
     pub bug: InjectedBug,
 }
@@ -94,13 +96,16 @@ impl Default for WorldSettings {
 }
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-                               fast-failover, reviewer, rules, failback-after, cool-down, writes, writes-one, busy, \
-                               consumers, isolate, leader, operator, injected-bug";
+     fast-failover, reviewer, rules, failback-after, cool-down, writes, writes-one, busy, \
+     consumers, isolate, leader, operator, injected-bug";
 
 impl WorldSettings {
     pub fn world_setup(&self) -> WorldSetup {
-        let mut kafka =
-            ClusterSpec::usual(self.version, self.brokers).with_topic(TOPIC, self.partitions, self.replication);
+        let mut kafka = ClusterSpec::usual(self.version, self.brokers).with_topic(
+            TOPIC,
+            self.partitions,
+            self.replication,
+        );
         if self.tuned {
             kafka.settings = Settings::tuned(self.version);
         }
@@ -114,7 +119,10 @@ impl WorldSettings {
             }
             topic.min_isr = self.min_isr;
             topic.written_partitions = self.busy;
-            topic.write_rate = WriteRate { acks_all_per_s: self.writes, acks_one_per_s: self.writes_acks_one };
+            topic.write_rate = WriteRate {
+                acks_all_per_s: self.writes,
+                acks_one_per_s: self.writes_acks_one,
+            };
         }
         let mut plan = WorldSetup::new(self.seed, kafka);
         plan.policy.mode = self.mode;
@@ -131,16 +139,28 @@ impl WorldSettings {
     }
 
     pub(crate) fn house_rules(&self) -> Vec<HouseRule> {
-        if self.rules { EXAMPLE_RULES.iter().filter_map(|rule| rule.parse().ok()).collect() } else { Vec::new() }
+        if self.rules {
+            EXAMPLE_RULES
+                .iter()
+                .filter_map(|rule| rule.parse().ok())
+                .collect()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns `min.insync.replicas` at the start.
     pub(crate) fn initial_min_isr(&self) -> u16 {
-        self.min_isr.unwrap_or(Settings::stock(self.version).min_isr)
+        self.min_isr
+            .unwrap_or(Settings::stock(self.version).min_isr)
     }
 
     pub(crate) fn controllers(&self) -> [ControllerId; 3] {
-        if self.combined { [1, 2, 3].map(ControllerId) } else { isolated_controllers(self.brokers) }
+        if self.combined {
+            [1, 2, 3].map(ControllerId)
+        } else {
+            isolated_controllers(self.brokers)
+        }
     }
 
     /// Checks that there are enough brokers for combined mode.
@@ -153,7 +173,8 @@ impl WorldSettings {
         Ok(())
     }
 
-    /// Checks that this version of Kafka has eligible leader replicas, if the scenario asks for them.
+    /// Checks that this version of Kafka has eligible leader replicas, if the scenario asks for
+    /// them.
     ///
     /// Errors: what was expected instead.
     pub(super) fn check_elr(&self, keys: &BTreeSet<&str>) -> Result<(), String> {
@@ -169,19 +190,33 @@ impl WorldSettings {
     pub(super) fn check_controller(&self, id: ControllerId) -> Result<(), String> {
         let all = self.controllers();
         let [first, second, third] = all;
-        if all.contains(&id) { Ok(()) } else { Err(format!("{first}, {second} or {third}")) }
+        if all.contains(&id) {
+            Ok(())
+        } else {
+            Err(format!("{first}, {second} or {third}"))
+        }
     }
 
-    /// Returns the replicas of each partition if one broker leads all of them. The followers rotate.
+    /// Returns the replicas of each partition if one broker leads all of them. The followers
+    /// rotate.
     fn replicas_led_by(&self, leader: BrokerId) -> Vec<Vec<BrokerId>> {
-        let others: Vec<BrokerId> =
-            (1..=self.brokers).map(|id| BrokerId(id.into())).filter(|id| *id != leader).collect();
+        let others: Vec<BrokerId> = (1..=self.brokers)
+            .map(|id| BrokerId(id.into()))
+            .filter(|id| *id != leader)
+            .collect();
         let followers = |first: usize| {
             let more = usize::from(self.replication.saturating_sub(1));
-            others.iter().cycle().skip(first.checked_rem(others.len()).unwrap_or(0)).take(more).copied()
+            others
+                .iter()
+                .cycle()
+                .skip(first.checked_rem(others.len()).unwrap_or(0))
+                .take(more)
+                .copied()
         };
         let partitions = usize::try_from(self.partitions).unwrap_or(usize::MAX);
-        (0..partitions).map(|first| std::iter::once(leader).chain(followers(first)).collect()).collect()
+        (0..partitions)
+            .map(|first| std::iter::once(leader).chain(followers(first)).collect())
+            .collect()
     }
 
     /// Parses one `key=value`. Errors: what was expected instead.
@@ -216,7 +251,11 @@ impl WorldSettings {
                     _ => return Err("3.9, 4.1, 4.3, 4.4 or next".to_owned()),
                 }
             }
-            "fast-failover" => self.fast_failover = value.parse().map_err(|_| "tested, always or never".to_owned())?,
+            "fast-failover" => {
+                self.fast_failover = value
+                    .parse()
+                    .map_err(|_| "tested, always or never".to_owned())?
+            }
             "tuned" => self.tuned = switch(value)?,
             "combined" => self.combined = switch(value)?,
             "elr" => self.elr = switch(value)?,
@@ -228,7 +267,11 @@ impl WorldSettings {
             "cool-down" => self.cool_down = span(value)?,
             "leader" => self.leader = Some(broker(value)?),
             "operator" => self.operator_interval = Some(span(value)?),
-            "injected-bug" => self.bug = value.parse().map_err(|error| format!("an injected bug: {error}"))?,
+            "injected-bug" => {
+                self.bug = value
+                    .parse()
+                    .map_err(|error| format!("an injected bug: {error}"))?
+            }
             _ => return Err(format!("one of {KEYS}")),
         }
         Ok(())
@@ -248,8 +291,12 @@ fn span(value: &str) -> Result<Duration, String> {
 }
 
 fn broker(value: &str) -> Result<BrokerId, String> {
-    let id = value.strip_prefix('b').and_then(|digits| digits.parse().ok());
-    id.filter(|id| 0 < *id).map(BrokerId).ok_or_else(|| "a broker such as b1".to_owned())
+    let id = value
+        .strip_prefix('b')
+        .and_then(|digits| digits.parse().ok());
+    id.filter(|id| 0 < *id)
+        .map(BrokerId)
+        .ok_or_else(|| "a broker such as b1".to_owned())
 }
 
 fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
@@ -263,7 +310,11 @@ impl fmt::Display for WorldSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let usual = Self::default();
         write!(f, "seed={} brokers={}", self.seed, self.brokers)?;
-        write!(f, " partitions={} replication={}", self.partitions, self.replication)?;
+        write!(
+            f,
+            " partitions={} replication={}",
+            self.partitions, self.replication
+        )?;
         if let Some(least) = self.min_isr {
             write!(f, " min-isr={least}")?;
         }
@@ -301,7 +352,10 @@ impl fmt::Display for WorldSettings {
         if self.cool_down != usual.cool_down {
             write!(f, " cool-down={}", Span(self.cool_down))?;
         }
-        for (key, per_s) in [("writes", self.writes), ("writes-one", self.writes_acks_one)] {
+        for (key, per_s) in [
+            ("writes", self.writes),
+            ("writes-one", self.writes_acks_one),
+        ] {
             if per_s != 0 {
                 write!(f, " {key}={per_s}")?;
             }
@@ -337,7 +391,8 @@ mod tests {
 
     #[test]
     fn settings_can_be_parsed_and_printed() {
-        let line = "seed=7 brokers=4 partitions=6 replication=3 min-isr=1 tuned=on writes=20 writes-one=5 consumers=on leader=b2";
+        let line = "seed=7 brokers=4 partitions=6 replication=3 min-isr=1 tuned=on writes=20 \
+                    writes-one=5 consumers=on leader=b2";
         let mut setting = WorldSettings::default();
         for word in line.split(' ') {
             let (key, value) = word.split_once('=').unwrap();
@@ -345,8 +400,20 @@ mod tests {
         }
         assert_eq!(setting.to_string(), line);
         let plan = setting.world_setup();
-        assert_eq!(plan.kafka.topics[0].write_rate, WriteRate { acks_all_per_s: 20, acks_one_per_s: 5 });
-        assert_eq!((plan.consumers, plan.kafka.topics[0].min_isr), (true, Some(1)));
-        assert_eq!(setting.set("consumers", "maybe"), Err("on or off".to_owned()));
+        assert_eq!(
+            plan.kafka.topics[0].write_rate,
+            WriteRate {
+                acks_all_per_s: 20,
+                acks_one_per_s: 5
+            }
+        );
+        assert_eq!(
+            (plan.consumers, plan.kafka.topics[0].min_isr),
+            (true, Some(1))
+        );
+        assert_eq!(
+            setting.set("consumers", "maybe"),
+            Err("on or off".to_owned())
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Tests of scenarios: errors name the line and the word, and replaying a scenario does not change it.
+//! Tests of scenarios: errors name the line and the word, and replaying a scenario does not change
+//! it.
 
 use std::time::Duration;
 
@@ -8,49 +9,98 @@ use crate::injected_bug::InjectedBug;
 use crate::random::{Episode, RandomWorld};
 
 fn error(text: &str) -> String {
-    parse(text).map(|_| "read".to_owned()).unwrap_or_else(|error| error.to_string())
+    parse(text)
+        .map(|_| "read".to_owned())
+        .unwrap_or_else(|error| error.to_string())
 }
 
 #[test]
 fn error_names_line_word_and_expectation() {
     let cases = [
-        ("", "line 1: \"\": expected `world seed=...` as the first command"),
-        ("run 1s\n", "line 1: \"run\": expected `world seed=...` as the first command"),
+        (
+            "",
+            "line 1: \"\": expected `world seed=...` as the first command",
+        ),
+        (
+            "run 1s\n",
+            "line 1: \"run\": expected `world seed=...` as the first command",
+        ),
         ("world seed=x\n", "line 1: \"seed=x\": expected a number"),
         (
             "world brokers=4 replication=5\n",
             "line 1: \"replication=5\": expected at most as many replicas as brokers (4)",
         ),
-        ("world\n\nkill b9\n", "line 3: \"b9\": expected a broker of this world: b1 to b3"),
-        ("world\n\nkill k7\n", "line 3: \"k7\": expected k101, k102 or k103"),
-        ("world combined=on\n\nkill k101\n", "line 3: \"k101\": expected k1, k2 or k3"),
+        (
+            "world\n\nkill b9\n",
+            "line 3: \"b9\": expected a broker of this world: b1 to b3",
+        ),
+        (
+            "world\n\nkill k7\n",
+            "line 3: \"k7\": expected k101, k102 or k103",
+        ),
+        (
+            "world combined=on\n\nkill k101\n",
+            "line 3: \"k101\": expected k1, k2 or k3",
+        ),
         (
             "world combined=on brokers=2 replication=2\n",
-            "line 1: \"combined=on\": expected at least three brokers, which are also the controllers",
+            "line 1: \"combined=on\": expected at least three brokers, which are also the \
+             controllers",
         ),
-        ("world\n\ncrash n4\n", "line 3: \"n4\": expected a Tanist node: n1, n2 or n3"),
-        ("world\n\nrun soon\n", "line 3: \"soon\": expected a span such as 250ms, 9s, 5m or 2h"),
-        ("world\n\nrun 10s\n\nuntil 5s\n", "line 5: \"5s\": expected 10s or later"),
-        ("world\n\nreassign p9 to b1\n", "line 3: \"p9\": expected a partition of this world: p0 to p5"),
-        ("world\n----\nfine\n\n----\n", "line 5: \"----\": expected a command above it"),
+        (
+            "world\n\ncrash n4\n",
+            "line 3: \"n4\": expected a Tanist node: n1, n2 or n3",
+        ),
+        (
+            "world\n\nrun soon\n",
+            "line 3: \"soon\": expected a span such as 250ms, 9s, 5m or 2h",
+        ),
+        (
+            "world\n\nrun 10s\n\nuntil 5s\n",
+            "line 5: \"5s\": expected 10s or later",
+        ),
+        (
+            "world\n\nreassign p9 to b1\n",
+            "line 3: \"p9\": expected a partition of this world: p0 to p5",
+        ),
+        (
+            "world\n----\nfine\n\n----\n",
+            "line 5: \"----\": expected a command above it",
+        ),
         (
             "world\n\nclient-cut b1 from tanist7\n",
             "line 3: \"tanist7\": expected a listener: tanist1, tanist2, tanist3 or clients",
         ),
-        ("world seed=1 seed=2\n", "line 1: \"seed=2\": expected each key only once"),
+        (
+            "world seed=1 seed=2\n",
+            "line 1: \"seed=2\": expected each key only once",
+        ),
         (
             "world elr=on version=3.9\n",
-            "line 1: \"elr=on\": expected no elr=on, because eligible leader replicas need Kafka 4.0",
+            "line 1: \"elr=on\": expected no elr=on, because eligible leader replicas need Kafka \
+             4.0",
         ),
-        ("world\n\nkill b1,b2,b1\n", "line 3: \"b1\": expected each target once"),
-        ("world\n\nclient-freeze b1 inbound outbound\n", "line 3: \"outbound\": expected from LISTENER"),
-        ("world\n\nclient-delay b1 20ms 30ms\n", "line 3: \"30ms\": expected from LISTENER"),
+        (
+            "world\n\nkill b1,b2,b1\n",
+            "line 3: \"b1\": expected each target once",
+        ),
+        (
+            "world\n\nclient-freeze b1 inbound outbound\n",
+            "line 3: \"outbound\": expected from LISTENER",
+        ),
+        (
+            "world\n\nclient-delay b1 20ms 30ms\n",
+            "line 3: \"30ms\": expected from LISTENER",
+        ),
     ];
     for (text, expected) in cases {
         assert_eq!(error(text), expected, "{text:?}");
     }
     let violation = error("world\n\nexpect violation Z9\n");
-    assert!(violation.starts_with("line 3: \"Z9\": expected the number of an invariant: 1, 2, 3,"), "{violation}");
+    assert!(
+        violation.starts_with("line 3: \"Z9\": expected the number of an invariant: 1, 2, 3,"),
+        "{violation}"
+    );
     assert!(error("world\n\nexplode b1\n").starts_with("line 3: \"explode\": expected a command"));
 }
 
@@ -76,7 +126,10 @@ fn error_names_the_first_wrong_word() {
         ("delete-topic now", "now"),
     ] {
         let error_text = answer(command);
-        assert!(error_text.starts_with(&format!("line 3: {word:?}: expected ")), "{command}: {error_text}");
+        assert!(
+            error_text.starts_with(&format!("line 3: {word:?}: expected ")),
+            "{command}: {error_text}"
+        );
     }
 }
 
@@ -86,28 +139,59 @@ fn answer(commands: &str) -> String {
 }
 
 fn answer_in(world: &str, commands: &str) -> String {
-    error(&format!("{world}\n\n{}\n", commands.split("; ").collect::<Vec<_>>().join("\n\n")))
+    error(&format!(
+        "{world}\n\n{}\n",
+        commands.split("; ").collect::<Vec<_>>().join("\n\n")
+    ))
 }
 
 #[test]
 fn fault_with_a_wrong_target_is_rejected() {
     let cases = [
-        ("kill t1", "\"t1\": expected a target of kill, such as b1 or k101"),
-        ("stop k101,t2", "\"t2\": expected a target of stop, such as b1 or k101"),
-        ("disk-freeze k101", "\"k101\": expected a target of disk-freeze, such as b1"),
-        ("client-cut t1", "\"t1\": expected a target of client-cut, such as b1"),
-        ("controller-cut b1,k101", "\"k101\": expected a target of controller-cut, such as b1"),
-        ("heal client-delay k103 20ms", "\"k103\": expected a target of client-delay, such as b1"),
+        (
+            "kill t1",
+            "\"t1\": expected a target of kill, such as b1 or k101",
+        ),
+        (
+            "stop k101,t2",
+            "\"t2\": expected a target of stop, such as b1 or k101",
+        ),
+        (
+            "disk-freeze k101",
+            "\"k101\": expected a target of disk-freeze, such as b1",
+        ),
+        (
+            "client-cut t1",
+            "\"t1\": expected a target of client-cut, such as b1",
+        ),
+        (
+            "controller-cut b1,k101",
+            "\"k101\": expected a target of controller-cut, such as b1",
+        ),
+        (
+            "heal client-delay k103 20ms",
+            "\"k103\": expected a target of client-delay, such as b1",
+        ),
         (
             "client-limit b1 4096B/s",
-            "\"client-limit\": expected another fault, because only the real clusters of `tanist-lab` have this one",
+            "\"client-limit\": expected another fault, because only the real clusters of \
+             `tanist-lab` have this one",
         ),
         ("link n2 n2 cut", "\"n2\": expected another node than n2"),
     ];
     for (commands, expected) in cases {
-        assert_eq!(answer(commands), format!("line 3: {expected}"), "{commands}");
+        assert_eq!(
+            answer(commands),
+            format!("line 3: {expected}"),
+            "{commands}"
+        );
     }
-    for commands in ["kill b1,k101", "stop k102", "controller-freeze b1,b2 inbound", "disk-fail b2"] {
+    for commands in [
+        "kill b1,k101",
+        "stop k102",
+        "controller-freeze b1,b2 inbound",
+        "disk-fail b2",
+    ] {
         assert_eq!(answer(commands), "read", "{commands}");
     }
 }
@@ -115,46 +199,98 @@ fn fault_with_a_wrong_target_is_rejected() {
 #[test]
 fn healing_an_inactive_or_repeating_an_active_fault_fails() {
     let cases = [
-        ("heal kill b1", "line 3: \"b1\": expected an active fault: there is none"),
-        ("kill b1; heal kill b1; heal kill b1", "line 7: \"b1\": expected an active fault: there is none"),
-        ("kill b1; heal kill b1,b2", "line 5: \"b2\": expected an active fault: there is none"),
-        ("terminate b1; heal kill b1", "line 5: \"b1\": expected an active fault: terminate b1"),
+        (
+            "heal kill b1",
+            "line 3: \"b1\": expected an active fault: there is none",
+        ),
+        (
+            "kill b1; heal kill b1; heal kill b1",
+            "line 7: \"b1\": expected an active fault: there is none",
+        ),
+        (
+            "kill b1; heal kill b1,b2",
+            "line 5: \"b2\": expected an active fault: there is none",
+        ),
+        (
+            "terminate b1; heal kill b1",
+            "line 5: \"b1\": expected an active fault: terminate b1",
+        ),
         (
             "client-delay b1 20ms; heal client-delay b1 30ms",
             "line 5: \"b1\": expected an active fault: client-delay b1 20ms",
         ),
-        ("kill b1; kill b1", "line 5: \"b1\": expected `heal kill b1` first: the fault is active since line 3"),
-        ("kill b1,b2; kill b3,b2", "line 5: \"b2\": expected `heal kill b2` first: the fault is active since line 3"),
+        (
+            "kill b1; kill b1",
+            "line 5: \"b1\": expected `heal kill b1` first: the fault is active since line 3",
+        ),
+        (
+            "kill b1,b2; kill b3,b2",
+            "line 5: \"b2\": expected `heal kill b2` first: the fault is active since line 3",
+        ),
         (
             "terminate b1; heal terminate b1; terminate b1; terminate b1",
             "line 9: \"b1\": expected `heal terminate b1` first: the fault is active since line 7",
         ),
-        ("kill b1; stop b1", "line 5: \"b1\": expected `heal kill b1` first: it is dead since line 3"),
-        ("disk-fail b1; terminate b1", "line 5: \"b1\": expected `heal disk-fail b1` first: it is dead since line 3"),
+        (
+            "kill b1; stop b1",
+            "line 5: \"b1\": expected `heal kill b1` first: it is dead since line 3",
+        ),
+        (
+            "disk-fail b1; terminate b1",
+            "line 5: \"b1\": expected `heal disk-fail b1` first: it is dead since line 3",
+        ),
         (
             "client-freeze b1; client-freeze b1 from tanist1",
-            "line 5: \"b1\": expected `heal client-freeze b1` first: it affects the same connections since line 3, and both would end together",
+            "line 5: \"b1\": expected `heal client-freeze b1` first: it affects the same \
+             connections since line 3, and both would end together",
         ),
         (
             "controller-cut b1; controller-freeze b1",
-            "line 5: \"b1\": expected `heal controller-cut b1` first: it affects the same connections since line 3, and both would end together",
+            "line 5: \"b1\": expected `heal controller-cut b1` first: it affects the same \
+             connections since line 3, and both would end together",
         ),
         (
             "delete-topic; delete-topic",
-            "line 5: \"delete-topic\": expected no further change of the topic, which was deleted in line 3",
+            "line 5: \"delete-topic\": expected no further change of the topic, which was \
+             deleted in line 3",
         ),
         (
             "delete-topic; reassign p0 to b1",
-            "line 5: \"reassign\": expected no further change of the topic, which was deleted in line 3",
+            "line 5: \"reassign\": expected no further change of the topic, which was deleted in \
+             line 3",
         ),
-        ("crash n1; crash n1", "line 5: \"n1\": expected `restart n1` first: it is dead since line 3"),
-        ("crash n1; suspend n1", "line 5: \"n1\": expected `restart n1` first: it is dead since line 3"),
-        ("restart n1", "line 3: \"n1\": expected `crash n1` first: it runs"),
-        ("crash n1; restart n1; restart n1", "line 7: \"n1\": expected `crash n1` first: it runs"),
-        ("disk n1 stalls; restart n1", "line 5: \"n1\": expected `crash n1` first: it runs"),
-        ("suspend n1; suspend n1", "line 5: \"n1\": expected `continue n1` first: it is suspended since line 3"),
-        ("continue n1", "line 3: \"n1\": expected `suspend n1` first: it is not suspended"),
-        ("suspend n1; crash n1; continue n1", "line 7: \"n1\": expected `suspend n1` first: it is not suspended"),
+        (
+            "crash n1; crash n1",
+            "line 5: \"n1\": expected `restart n1` first: it is dead since line 3",
+        ),
+        (
+            "crash n1; suspend n1",
+            "line 5: \"n1\": expected `restart n1` first: it is dead since line 3",
+        ),
+        (
+            "restart n1",
+            "line 3: \"n1\": expected `crash n1` first: it runs",
+        ),
+        (
+            "crash n1; restart n1; restart n1",
+            "line 7: \"n1\": expected `crash n1` first: it runs",
+        ),
+        (
+            "disk n1 stalls; restart n1",
+            "line 5: \"n1\": expected `crash n1` first: it runs",
+        ),
+        (
+            "suspend n1; suspend n1",
+            "line 5: \"n1\": expected `continue n1` first: it is suspended since line 3",
+        ),
+        (
+            "continue n1",
+            "line 3: \"n1\": expected `suspend n1` first: it is not suspended",
+        ),
+        (
+            "suspend n1; crash n1; continue n1",
+            "line 7: \"n1\": expected `suspend n1` first: it is not suspended",
+        ),
     ];
     for (commands, expected) in cases {
         assert_eq!(answer(commands), expected, "{commands}");
@@ -165,21 +301,50 @@ fn healing_an_inactive_or_repeating_an_active_fault_fails() {
 fn broker_and_controller_in_one_process_are_one_target() {
     let combined = |commands: &str| answer_in("world combined=on", commands);
     let nothing = "expected an active fault: there is none";
-    let first = |fault: &str| format!("expected `heal {fault}` first: the fault is active since line 3");
+    let first =
+        |fault: &str| format!("expected `heal {fault}` first: the fault is active since line 3");
     for (commands, line, word, expected) in [
-        ("kill b1; kill k1", 5, "k1", first("kill b1") + ", and k1 is the same process"),
+        (
+            "kill b1; kill k1",
+            5,
+            "k1",
+            first("kill b1") + ", and k1 is the same process",
+        ),
         ("kill k1; kill b1", 5, "b1", first("kill b1")),
         ("stop k2; stop b1,b2", 5, "b2", first("stop b2")),
-        ("kill b1,k1", 3, "k1", first("kill b1") + ", and k1 is the same process"),
-        ("terminate b3; heal kill k3", 5, "k3", "expected an active fault: terminate b3".to_owned()),
-        ("kill b1; heal kill k1; heal kill b1", 7, "b1", nothing.to_owned()),
+        (
+            "kill b1,k1",
+            3,
+            "k1",
+            first("kill b1") + ", and k1 is the same process",
+        ),
+        (
+            "terminate b3; heal kill k3",
+            5,
+            "k3",
+            "expected an active fault: terminate b3".to_owned(),
+        ),
+        (
+            "kill b1; heal kill k1; heal kill b1",
+            7,
+            "b1",
+            nothing.to_owned(),
+        ),
         ("heal stop k1", 3, "k1", nothing.to_owned()),
     ] {
-        assert_eq!(combined(commands), format!("line {line}: \"{word}\": {expected}"), "{commands}");
+        assert_eq!(
+            combined(commands),
+            format!("line {line}: \"{word}\": {expected}"),
+            "{commands}"
+        );
     }
     let dead = "line 5: \"k1\": expected `heal kill b1` first: it is dead since line 3";
     assert_eq!(combined("kill b1; stop k1"), dead);
-    for commands in ["kill b1; heal kill k1; kill k1; heal kill b1", "kill b1; kill k2", "kill b1; stop k2"] {
+    for commands in [
+        "kill b1; heal kill k1; kill k1; heal kill b1",
+        "kill b1; kill k2",
+        "kill b1; stop k2",
+    ] {
         assert_eq!(combined(commands), "read", "{commands}");
     }
     assert_eq!(answer("kill b1; kill k101"), "read");
@@ -193,10 +358,12 @@ fn different_faults_of_one_broker_may_overlap() {
         "terminate b1; kill b1; heal kill b1; heal terminate b1",
         // A delayed shutdown may end after the first command that starts the broker again.
         "terminate b1; heal terminate b1; heal terminate b1",
-        "client-freeze b1 from clients; client-cut b1 from tanist1; client-delay b1 20ms; heal client-cut b1 from tanist1",
+        "client-freeze b1 from clients; client-cut b1 from tanist1; client-delay b1 20ms; heal \
+         client-cut b1 from tanist1",
         "disk-freeze b1; kill b1; heal disk-freeze b1; heal kill b1",
         "stop b1; terminate b1; kill b1",
-        "cut n1; cut n1; join n1; link n1 n2 cut; link n1 n2 cut; pause-file n1; no-pause-file n1; no-pause-file n1",
+        "cut n1; cut n1; join n1; link n1 n2 cut; link n1 n2 cut; pause-file n1; no-pause-file \
+         n1; no-pause-file n1",
         "suspend n1; crash n1; restart n1; suspend n1; continue n1",
         // The text does not show whether the process has already ended because of its disk.
         "disk n1 full; run 1s; restart n1; disk n1 good; restart n1",
@@ -205,7 +372,10 @@ fn different_faults_of_one_broker_may_overlap() {
         assert_eq!(answer(commands), "read", "{commands}");
     }
     // An injected bug may end any process.
-    assert_eq!(error("world injected-bug=fake-sync\n\nrestart n1\n"), "read");
+    assert_eq!(
+        error("world injected-bug=fake-sync\n\nrestart n1\n"),
+        "read"
+    );
 }
 
 #[test]
@@ -222,27 +392,46 @@ fn scenario_is_limited_to_1000_days() {
     ] {
         assert_eq!(answer(commands), most(at, word), "{commands}");
     }
-    assert_eq!(answer("run 12000h; until 23000h; must converge within 1000h"), "read");
+    assert_eq!(
+        answer("run 12000h; until 23000h; must converge within 1000h"),
+        "read"
+    );
 }
 
 #[test]
 fn failure_during_the_run_names_its_line() {
     let played = replay("world\n\ndisk n1 full\n\n# Too early.\nrestart n1\n").expect("a scenario");
     assert_eq!(played.failures, ["line 6: \"restart n1\": n1 runs already"]);
-    assert!(played.text.ends_with("restart n1\n----\nno: n1 runs already\n"), "{}", played.text);
+    assert!(
+        played
+            .text
+            .ends_with("restart n1\n----\nno: n1 runs already\n"),
+        "{}",
+        played.text
+    );
 }
 
 #[test]
 fn random_runs_and_parts_of_them_are_valid_scenarios() {
     for seed in 1..=100 {
         let span = Duration::from_secs(3600);
-        let plan = RandomWorld { seed, span, brokers: 5, partitions: 12, bug: InjectedBug::None };
+        let plan = RandomWorld {
+            seed,
+            span,
+            brokers: 5,
+            partitions: 12,
+            bug: InjectedBug::None,
+        };
         let all = plan.episodes();
         let every = |nth: usize| all.iter().step_by(nth).cloned().collect::<Vec<Episode>>();
         for episodes in [1, 2, 3].map(every) {
             let commands = plan.commands(&episodes);
             let read = commands_of(&text_of("a random world", &commands));
-            assert_eq!(read.map(|read| read.len()), Ok(commands.len()), "seed {seed}");
+            assert_eq!(
+                read.map(|read| read.len()),
+                Ok(commands.len()),
+                "seed {seed}"
+            );
         }
     }
 }
@@ -268,7 +457,11 @@ fn printed_commands_can_be_parsed() {
         "must converge within 10m",
     ];
     let script = parse(&lines.join("\n\n")).expect("all of them are commands");
-    let printed: Vec<String> = script.blocks.iter().map(|block| block.command.to_string()).collect();
+    let printed: Vec<String> = script
+        .blocks
+        .iter()
+        .map(|block| block.command.to_string())
+        .collect();
     assert_eq!(printed, lines);
 }
 
@@ -277,13 +470,26 @@ fn printed_world_can_be_parsed() {
     let line = "world seed=7 brokers=4 partitions=6 replication=3 combined=on elr=off leader=b1 \
                 operator=40s";
     let script = parse(line).expect("a world");
-    let printed: Vec<String> = script.blocks.iter().map(|block| block.command.to_string()).collect();
+    let printed: Vec<String> = script
+        .blocks
+        .iter()
+        .map(|block| block.command.to_string())
+        .collect();
     assert_eq!(printed, [line]);
 }
 
 #[test]
 fn second_run_of_a_scenario_writes_the_same_output() {
-    let text = "# A dead broker.\nworld seed=7 brokers=4\n\nrun 20s\n\nkill b1\n\nrun 2s\n\nexpect b1 leads nothing\n";
+    let text = "# A dead broker.\n\
+                world seed=7 brokers=4\n\
+                \n\
+                run 20s\n\
+                \n\
+                kill b1\n\
+                \n\
+                run 2s\n\
+                \n\
+                expect b1 leads nothing\n";
     let once = replay(text).expect("a scenario");
     assert_eq!(once.failures, Vec::<String>::new(), "{}", once.text);
     let twice = replay(&once.text).expect("still a scenario");

@@ -1,4 +1,5 @@
-//! Formats the events of a simulation as timeline lines: time, kind and a short text. The audit records hold the details.
+//! Formats the events of a simulation as timeline lines: time, kind and a short text. The audit
+//! records hold the details.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +15,21 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::observation::Reachability;
 use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{
-    Body, DecidedAction, Decision, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus, Withdrawal,
+    Body, DecidedAction, Decision, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus,
+    Withdrawal,
 };
 use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
-    Style, answer, change_line, change_record, fast_failover, no_review, restart_record, review_lines, sentences,
+    Style, answer, change_line, change_record, fast_failover, no_review, restart_record,
+    review_lines, sentences,
 };
 
 /// Longer values, such as lists of replicas, are left out.
 const SETTING_CHARS_MAX: usize = 40;
 
-/// The changes that people have requested so far. Their records have the same kind of ID as those of incidents.
+/// The changes that people have requested so far. Their records have the same kind of ID as those
+/// of incidents.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     changes: BTreeSet<IncidentId>,
@@ -41,22 +45,40 @@ impl Timeline {
         }
         let (kind, text) = match event {
             TimelineEvent::RecordCommitted(_, record) => record_text(record, &self.changes)?,
-            TimelineEvent::BecameLeader(node, term) => ("trio", format!("{node} leads term {term}")),
-            TimelineEvent::ProcessExited(node, reason) => ("trio", format!("{node} exits: {reason}")),
-            TimelineEvent::ChangeRequestSent(node, request) => ("sent", format!("{node}: {}", request_text(request))),
-            TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => return None,
+            TimelineEvent::BecameLeader(node, term) => {
+                ("trio", format!("{node} leads term {term}"))
+            }
+            TimelineEvent::ProcessExited(node, reason) => {
+                ("trio", format!("{node} exits: {reason}"))
+            }
+            TimelineEvent::ChangeRequestSent(node, request) => {
+                ("sent", format!("{node}: {}", request_text(request)))
+            }
+            TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => {
+                return None;
+            }
             TimelineEvent::OperatorAnswered(_, answer) => ("answer", answer_text(answer)),
             TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change)),
             TimelineEvent::Alert(message) => alert_text(message)?,
             TimelineEvent::Warning(..) => return None,
         };
         let ms = at.0 / 1000;
-        Some(format!("{:>4}.{:03}s {kind:<9} {text}", ms / 1000, ms % 1000))
+        Some(format!(
+            "{:>4}.{:03}s {kind:<9} {text}",
+            ms / 1000,
+            ms % 1000
+        ))
     }
 }
 
 fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'static str, String)> {
-    let name = |id| if changes.contains(&id) { format!("{} ", ChangeId(id)) } else { format!("{id} ") };
+    let name = |id| {
+        if changes.contains(&id) {
+            format!("{} ", ChangeId(id))
+        } else {
+            format!("{id} ")
+        }
+    };
     let incident = record.incident.map(name).unwrap_or_default();
     Some(match &record.body {
         Body::IncidentOpened(finding) => ("finding", finding_text(&incident, finding)),
@@ -106,7 +128,11 @@ Body::RequestEnded { request, why } => {
 }
 
 fn brokers_text<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
-    brokers.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    brokers
+        .into_iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn finding_text(incident: &str, finding: &Finding) -> String {
@@ -129,25 +155,50 @@ fn finding_text(incident: &str, finding: &Finding) -> String {
         })
         .collect();
     let partitions = count_text(finding.partitions_led, "partition");
-    format!("{incident}{} {}, leads {partitions} ({})", finding.broker, finding.kind, votes.join(", "))
+    format!(
+        "{incident}{} {}, leads {partitions} ({})",
+        finding.broker,
+        finding.kind,
+        votes.join(", ")
+    )
 }
 
 fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) {
     match &decision.verdict {
-        DecidedAction::Act { .. } => ("plan", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
-        DecidedAction::WouldAct => ("dry-run", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
-        DecidedAction::AwaitApproval { approvals_needed, .. } => {
+        DecidedAction::Act { .. } => (
+            "plan",
+            format!("{incident}{}", plan_text(decision.plan.as_ref())),
+        ),
+        DecidedAction::WouldAct => (
+            "dry-run",
+            format!("{incident}{}", plan_text(decision.plan.as_ref())),
+        ),
+        DecidedAction::AwaitApproval {
+            approvals_needed, ..
+        } => {
             let approvals = count_text(*approvals_needed, "approval");
-            ("pending", format!("{incident}{} (needs {approvals})", plan_text(decision.plan.as_ref())))
+            (
+                "pending",
+                format!(
+                    "{incident}{} (needs {approvals})",
+                    plan_text(decision.plan.as_ref())
+                ),
+            )
         }
-        DecidedAction::DoNothing(reason) => {
-            ("no-action", format!("{incident}{}", sentences::inaction(reason, &TopicNames::number_only()).plain()))
-        }
+        DecidedAction::DoNothing(reason) => (
+            "no-action",
+            format!(
+                "{incident}{}",
+                sentences::inaction(reason, &TopicNames::number_only()).plain()
+            ),
+        ),
     }
 }
 
 fn plan_text(plan: Option<&Plan>) -> String {
-    let Some(plan) = plan else { return "no plan".to_owned() };
+    let Some(plan) = plan else {
+        return "no plan".to_owned();
+    };
     let steps: Vec<String> = plan.steps.iter().map(step_text).collect();
     format!("{}: {}", plan.risk, steps.join("; "))
 }
@@ -156,12 +207,19 @@ fn step_text(step: &Step) -> String {
     let moves = step.action.moves();
     let count: usize = moves.iter().map(|moved| moved.partitions.len()).sum();
     let partitions = count_text(count, "partition");
-    let moved = || moves.iter().filter(|moved| moved.leader != Some(moved.new_leader));
+    let moved = || {
+        moves
+            .iter()
+            .filter(|moved| moved.leader != Some(moved.new_leader))
+    };
     let mut leaders: Vec<BrokerId> = moved().map(|moved| moved.new_leader).collect();
     leaders.sort_unstable();
     leaders.dedup();
     let leaders = brokers_text(&leaders);
-    let led = count_text(moved().map(|moved| moved.partitions.len()).sum::<usize>(), "partition");
+    let led = count_text(
+        moved().map(|moved| moved.partitions.len()).sum::<usize>(),
+        "partition",
+    );
     let action = match &step.action {
         Action::RemoveFromIsr { broker, .. } if leaders.is_empty() => {
             format!("take {broker} out of the ISR of {partitions}")
@@ -175,7 +233,9 @@ fn step_text(step: &Step) -> String {
         Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } if leaders.is_empty() => {
             format!("restore the order of {partitions}")
         }
-        Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } => format!("elect {leaders} for {partitions}"),
+        Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } => {
+            format!("elect {leaders} for {partitions}")
+        }
     };
     match step.when {
         StepCondition::Immediately => action,
@@ -191,11 +251,21 @@ fn outcome_text(outcome: &Outcome) -> String {
         OutcomeStatus::NotDone => "not done",
         OutcomeStatus::Unknown => "unknown",
     };
-    let open =
-        outcome.open_requests.iter().map(|open| fast_failover::open_request(open.partitions.len(), &open.held_by));
-    let steps: Vec<String> =
-        outcome.steps.iter().filter_map(|step| step_status_text(&step.status)).chain(open).collect();
-    if steps.is_empty() { status.to_owned() } else { format!("{status}: {}", steps.join("; ")) }
+    let open = outcome
+        .open_requests
+        .iter()
+        .map(|open| fast_failover::open_request(open.partitions.len(), &open.held_by));
+    let steps: Vec<String> = outcome
+        .steps
+        .iter()
+        .filter_map(|step| step_status_text(&step.status))
+        .chain(open)
+        .collect();
+    if steps.is_empty() {
+        status.to_owned()
+    } else {
+        format!("{status}: {}", steps.join("; "))
+    }
 }
 
 /// Returns `None` if the status adds nothing to that of the plan.
@@ -208,10 +278,18 @@ fn step_status_text(status: &StepStatus) -> Option<String> {
             let refused: Vec<String> = refused
                 .iter()
                 .map(|(reason, partitions)| {
-                    format!("{} not done because {}", partitions.len(), sentences::refusal(*reason))
+                    format!(
+                        "{} not done because {}",
+                        partitions.len(),
+                        sentences::refusal(*reason)
+                    )
                 })
                 .collect();
-            format!("{}, {}", count_text(applied.len(), "partition"), refused.join(", "))
+            format!(
+                "{}, {}",
+                count_text(applied.len(), "partition"),
+                refused.join(", ")
+            )
         }
         StepStatus::NotSent(NotSentReason::EarlierStepFailed) => return None,
         StepStatus::NotSent(reason) => format!("not sent because {}", sentences::not_sent(*reason)),
@@ -233,13 +311,24 @@ fn review_text(review: &tanist_model::review::Review) -> String {
 /// Returns `None` if only the details of an alert have changed.
 fn alert_text(message: &AlertMessage) -> Option<(&'static str, String)> {
     Some(match message {
-        AlertMessage::Begun(alert) => (level_text(alert.level), format!("{}: {}", alert.key, alert.title)),
-        AlertMessage::Changed(before, alert) if (before.level, &before.title) == (alert.level, &alert.title) => {
+        AlertMessage::Begun(alert) => (
+            level_text(alert.level),
+            format!("{}: {}", alert.key, alert.title),
+        ),
+        AlertMessage::Changed(before, alert)
+            if (before.level, &before.title) == (alert.level, &alert.title) =>
+        {
             return None;
         }
-        AlertMessage::Changed(_, alert) => {
-            ("update", format!("{} is now {}: {}", alert.key, level_text(alert.level), alert.title))
-        }
+        AlertMessage::Changed(_, alert) => (
+            "update",
+            format!(
+                "{} is now {}: {}",
+                alert.key,
+                level_text(alert.level),
+                alert.title
+            ),
+        ),
         AlertMessage::Ended(alert) => ("resolved", alert.key.clone()),
     })
 }
@@ -254,8 +343,12 @@ fn level_text(level: AlertLevel) -> &'static str {
 
 fn request_text(request: &Request) -> String {
     match request {
-        Request::Reassign { reassignments, factor_change } => {
-            let mut ids: Vec<PartitionId> = reassignments.iter().map(|order| order.partition).collect();
+        Request::Reassign {
+            reassignments,
+            factor_change,
+        } => {
+            let mut ids: Vec<PartitionId> =
+                reassignments.iter().map(|order| order.partition).collect();
             ids.dedup();
             let is_cancelled = reassignments.iter().all(|order| order.replicas.is_none());
             let verb = match factor_change {
@@ -268,7 +361,9 @@ fn request_text(request: &Request) -> String {
             };
             format!("{verb} {}", partitions_text(&ids))
         }
-        Request::ElectLeaders { partitions, .. } => format!("elect {}", partitions_text(partitions)),
+        Request::ElectLeaders { partitions, .. } => {
+            format!("elect {}", partitions_text(partitions))
+        }
         Request::UnregisterBroker(broker) => format!("unregister {broker}"),
         Request::AlterSettings(settings) => settings_text(settings),
         other => format!("{other:?}"),
@@ -284,14 +379,20 @@ fn settings_text(settings: &NewSettings) -> String {
             Some(_) => "...".to_owned(),
             None => "default".to_owned(),
         };
-        let values = join_commas(values.iter().map(|(name, new)| format!("{name}={}", value(new))));
+        let values = join_commas(
+            values
+                .iter()
+                .map(|(name, new)| format!("{name}={}", value(new))),
+        );
         owners.entry(values).or_default().push(match owner {
             SettingOwner::Topic(_) => super::settings::TOPIC.to_owned(),
             SettingOwner::Broker(broker) => broker.to_string(),
             SettingOwner::AllBrokers => "all brokers".to_owned(),
         });
     }
-    let parts = owners.iter().map(|(values, owners)| format!("set {values} on {}", join_and(owners)));
+    let parts = owners
+        .iter()
+        .map(|(values, owners)| format!("set {values} on {}", join_and(owners)));
     parts.collect::<Vec<_>>().join("; ")
 }
 
@@ -317,9 +418,16 @@ fn answer_text(response: &tanist_model::operator::OperatorResponse) -> String {
     match response {
         A::Change(view) => change_line(&view.summary).plain(),
         A::Done { .. } | A::Maintenance(_) => "done".to_owned(),
-        A::MoreApprovalsNeeded { missing, .. } => format!("needs {} more", count_text(*missing, "approval")),
-        A::PendingApproval { approvals_needed, .. } => {
-            format!("pending, needs {}", count_text(*approvals_needed, "approval"))
+        A::MoreApprovalsNeeded { missing, .. } => {
+            format!("needs {} more", count_text(*missing, "approval"))
+        }
+        A::PendingApproval {
+            approvals_needed, ..
+        } => {
+            format!(
+                "pending, needs {}",
+                count_text(*approvals_needed, "approval")
+            )
         }
         A::Superseded { .. } => "nothing was approved, because the plan is out of date".to_owned(),
         other => answer(other, Style::plain(u16::MAX)).trim_end().to_owned(),
@@ -328,22 +436,43 @@ fn answer_text(response: &tanist_model::operator::OperatorResponse) -> String {
 
 fn change_text(change: &ClusterChange) -> String {
     match change {
-        ClusterChange::LeaderChanged { from, to: Some(to), partitions } => {
-            let from = from.map(|from| format!(" instead of {from}")).unwrap_or_default();
+        ClusterChange::LeaderChanged {
+            from,
+            to: Some(to),
+            partitions,
+        } => {
+            let from = from
+                .map(|from| format!(" instead of {from}"))
+                .unwrap_or_default();
             format!("{to} leads {}{from}", partitions_text(partitions))
         }
-        ClusterChange::LeaderChanged { from, to: None, partitions } => {
-            let from = from.map(|from| format!(" (was {from})")).unwrap_or_default();
+        ClusterChange::LeaderChanged {
+            from,
+            to: None,
+            partitions,
+        } => {
+            let from = from
+                .map(|from| format!(" (was {from})"))
+                .unwrap_or_default();
             format!("no leader for {}{from}", partitions_text(partitions))
         }
         ClusterChange::AcksOneRecordsLost(count) => {
-            format!("lost {} that no follower had", count_text(*count, "acks=1 record"))
+            format!(
+                "lost {} that no follower had",
+                count_text(*count, "acks=1 record")
+            )
         }
         ClusterChange::LeftIsr(broker, count) => {
-            format!("{broker} leaves the ISR of {}", count_text(*count, "partition"))
+            format!(
+                "{broker} leaves the ISR of {}",
+                count_text(*count, "partition")
+            )
         }
         ClusterChange::JoinedIsr(broker, count) => {
-            format!("{broker} joins the ISR of {}", count_text(*count, "partition"))
+            format!(
+                "{broker} joins the ISR of {}",
+                count_text(*count, "partition")
+            )
         }
         ClusterChange::BrokerStateChanged(broker, Some(state)) => format!("{broker} is {state}"),
         ClusterChange::BrokerStateChanged(broker, None) => format!("{broker} is not registered"),
@@ -357,5 +486,9 @@ fn partitions_text(ids: &[PartitionId]) -> String {
     }
     let mut sorted: Vec<i32> = ids.iter().map(|id| id.number).collect();
     sorted.sort_unstable();
-    sorted.iter().map(|number| format!("p{number}")).collect::<Vec<_>>().join(",")
+    sorted
+        .iter()
+        .map(|number| format!("p{number}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }

@@ -1,9 +1,9 @@
-//! Finds commands that cannot work after the earlier commands of a scenario, for example a fault that ends without
-//! having started.
+//! Finds commands that cannot work after the earlier commands of a scenario, for example a fault
+//! that ends without having started.
 //!
-//! Different faults of one target may overlap, and each needs its own `heal`. Two faults that block the same
-//! connections may not, because both would end together. The text does not show whether a process has ended by itself,
-//! so such mistakes are reported during the run.
+//! Different faults of one target may overlap, and each needs its own `heal`. Two faults that block
+//! the same connections may not, because both would end together. The text does not show whether a
+//! process has ended by itself, so such mistakes are reported during the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,8 +16,8 @@ use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 use super::command::{Command, ExternalChange, NodeAction, Span};
 use super::parse::{ScenarioError, parse_error};
 
-/// Longest simulated time of a scenario: 1,000 days. A longer time is a typing error, and its simulation would take too
-/// long.
+/// Longest simulated time of a scenario: 1,000 days. A longer time is a typing error, and its
+/// simulation would take too long.
 const SPAN_MAX: Duration = Duration::from_secs(1000 * 24 * 3600);
 
 #[derive(Debug, Clone, Default)]
@@ -61,7 +61,12 @@ impl Validator {
     /// Adds the command in line `at`.
     ///
     /// Errors: [`ScenarioError`] if the command cannot work after the earlier ones.
-    pub(super) fn check(&mut self, at: usize, line: &str, command: &Command) -> Result<(), ScenarioError> {
+    pub(super) fn check(
+        &mut self,
+        at: usize,
+        line: &str,
+        command: &Command,
+    ) -> Result<(), ScenarioError> {
         match command {
             Command::World(setting) => {
                 self.bug = setting.bug;
@@ -70,7 +75,9 @@ impl Validator {
                 }
                 Ok(())
             }
-            Command::Run(span) | Command::Converge(span) => self.add_time(at, line, self.span.saturating_add(*span)),
+            Command::Run(span) | Command::Converge(span) => {
+                self.add_time(at, line, self.span.saturating_add(*span))
+            }
             Command::Until(span) => self.add_time(at, line, *span),
             Command::Inflict(fault) => self.start_fault(at, fault),
             Command::Heal(fault) => self.heal(at, fault),
@@ -91,12 +98,26 @@ impl Validator {
         }
         // The duration is the last word of every command that lets time pass.
         let word = line.split_whitespace().next_back().unwrap_or_default();
-        Err(parse_error(at, word, format!("at most 1000 days ({}) in the whole scenario", Span(SPAN_MAX))))
+        Err(parse_error(
+            at,
+            word,
+            format!(
+                "at most 1000 days ({}) in the whole scenario",
+                Span(SPAN_MAX)
+            ),
+        ))
     }
 
-    fn external_change(&mut self, at: usize, line: &str, what: &ExternalChange) -> Result<(), ScenarioError> {
+    fn external_change(
+        &mut self,
+        at: usize,
+        line: &str,
+        what: &ExternalChange,
+    ) -> Result<(), ScenarioError> {
         let deletes = match what {
-            ExternalChange::Elect(_) | ExternalChange::Throttle(_) | ExternalChange::Unregister(_) => return Ok(()),
+            ExternalChange::Elect(_)
+            | ExternalChange::Throttle(_)
+            | ExternalChange::Unregister(_) => return Ok(()),
             ExternalChange::Reassign(..) | ExternalChange::MinIsr(_) => false,
             ExternalChange::Delete => true,
         };
@@ -115,10 +136,13 @@ impl Validator {
     fn start_fault(&mut self, at: usize, fault: &Fault) -> Result<(), ScenarioError> {
         for target in &fault.targets {
             let process = self.process_of(*target);
-            let known = self.faults.insert((fault.kind, process), FaultStage::Active(at));
+            let known = self
+                .faults
+                .insert((fault.kind, process), FaultStage::Active(at));
             if let Some(FaultStage::Active(line)) = known {
                 let one = Fault::at(fault.kind, process);
-                let mut expected = format!("`heal {one}` first: the fault is active since line {line}");
+                let mut expected =
+                    format!("`heal {one}` first: the fault is active since line {line}");
                 if process != *target {
                     expected.push_str(&format!(", and {target} is the same process"));
                 }
@@ -134,23 +158,33 @@ impl Validator {
     /// Returns what must happen before this fault can start, if anything.
     fn blocking_fault(&self, kind: FaultKind, process: FaultTarget) -> Option<String> {
         self.faults.iter().find_map(|((known, at), stage)| {
-            let FaultStage::Active(line) = stage else { return None };
+            let FaultStage::Active(line) = stage else {
+                return None;
+            };
             if *at != process || *known == kind {
                 return None;
             }
             let first = Fault::at(*known, process);
             if known.is_fatal() && kind.needs_live_process() {
-                return Some(format!("`heal {first}` first: it is dead since line {line}"));
+                return Some(format!(
+                    "`heal {first}` first: it is dead since line {line}"
+                ));
             }
-            let what =
-                || format!("`heal {first}` first: it affects the same connections since line {line}, and both would end together");
+            let what = || {
+                format!(
+                    "`heal {first}` first: it affects the same connections since line {line}, \
+                     and both would end together"
+                )
+            };
             known.overlaps(kind).then(what)
         })
     }
 
     fn process_of(&self, target: FaultTarget) -> FaultTarget {
         match target {
-            FaultTarget::Controller(id) if self.combined.contains(&id) => FaultTarget::Broker(BrokerId(id.0)),
+            FaultTarget::Controller(id) if self.combined.contains(&id) => {
+                FaultTarget::Broker(BrokerId(id.0))
+            }
             FaultTarget::Broker(_) | FaultTarget::Controller(_) => target,
         }
     }
@@ -165,25 +199,48 @@ impl Validator {
                 let expected = format!("an active fault: {}", self.active_faults(process));
                 return Err(parse_error(at, &target.to_string(), expected));
             }
-            self.faults.insert((fault.kind, process), FaultStage::Healed);
+            self.faults
+                .insert((fault.kind, process), FaultStage::Healed);
         }
         Ok(())
     }
 
     fn active_faults(&self, process: FaultTarget) -> String {
-        let active = self.faults.iter().filter(|(_, stage)| matches!(stage, FaultStage::Active(_)));
+        let active = self
+            .faults
+            .iter()
+            .filter(|(_, stage)| matches!(stage, FaultStage::Active(_)));
         let of_process = active.filter(|((_, at), _)| *at == process);
-        let names: Vec<String> = of_process.map(|((kind, at), _)| Fault::at(*kind, *at).to_string()).collect();
-        if names.is_empty() { "there is none".to_owned() } else { names.join(", ") }
+        let names: Vec<String> = of_process
+            .map(|((kind, at), _)| Fault::at(*kind, *at).to_string())
+            .collect();
+        if names.is_empty() {
+            "there is none".to_owned()
+        } else {
+            names.join(", ")
+        }
     }
 
-    fn node_action(&mut self, at: usize, node: NodeId, what: NodeAction) -> Result<(), ScenarioError> {
+    fn node_action(
+        &mut self,
+        at: usize,
+        node: NodeId,
+        what: NodeAction,
+    ) -> Result<(), ScenarioError> {
         let injected = self.bug;
-        let new = NodeState { process: process_after_start(injected, None), suspended_at_line: None, disk: None };
+        let new = NodeState {
+            process: process_after_start(injected, None),
+            suspended_at_line: None,
+            disk: None,
+        };
         let machine = self.machines.entry(node).or_insert(new);
         let reject = |expected: String| Err(parse_error(at, &node.to_string(), expected));
-        if let (NodeAction::Crash | NodeAction::Suspend, ProcessState::Dead(line)) = (what, machine.process) {
-            return reject(format!("`restart {node}` first: it is dead since line {line}"));
+        if let (NodeAction::Crash | NodeAction::Suspend, ProcessState::Dead(line)) =
+            (what, machine.process)
+        {
+            return reject(format!(
+                "`restart {node}` first: it is dead since line {line}"
+            ));
         }
         match what {
             NodeAction::Crash => {
@@ -199,7 +256,9 @@ impl Validator {
             }
             NodeAction::Suspend => {
                 if let Some(line) = machine.suspended_at_line {
-                    return reject(format!("`continue {node}` first: it is suspended since line {line}"));
+                    return reject(format!(
+                        "`continue {node}` first: it is suspended since line {line}"
+                    ));
                 }
                 machine.suspended_at_line = Some(at);
             }
@@ -223,12 +282,14 @@ impl Validator {
     }
 }
 
-/// Returns the state of a process after its start. It may end by itself if its disk fails or if the simulation has an
-/// injected bug.
+/// Returns the state of a process after its start. It may end by itself if its disk fails or if the
+/// simulation has an injected bug.
 fn process_after_start(bug: InjectedBug, disk: Option<DiskFault>) -> ProcessState {
     match disk {
         Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt) => ProcessState::Unknown,
-        Some(DiskFault::Stalled | DiskFault::Slow(_)) | None if bug == InjectedBug::None => ProcessState::Running,
+        Some(DiskFault::Stalled | DiskFault::Slow(_)) | None if bug == InjectedBug::None => {
+            ProcessState::Running
+        }
         Some(DiskFault::Stalled | DiskFault::Slow(_)) | None => ProcessState::Unknown,
     }
 }

@@ -22,23 +22,38 @@ impl World {
         if let Some(watch) = self.cluster_watcher.as_mut() {
             let at = self.now;
             self.timeline.extend(
-                watch.take_changes(&self.kafka).into_iter().map(|changed| (at, TimelineEvent::ClusterChanged(changed))),
+                watch
+                    .take_changes(&self.kafka)
+                    .into_iter()
+                    .map(|changed| (at, TimelineEvent::ClusterChanged(changed))),
             );
         }
         for delivery in self.kafka.take_deliveries() {
             match delivery.connection.client {
-                Client::Node(to) => self.schedule_input(to, delivery.at, ProcessInput::KafkaEvent(Box::new(delivery))),
+                Client::Node(to) => self.schedule_input(
+                    to,
+                    delivery.at,
+                    ProcessInput::KafkaEvent(Box::new(delivery)),
+                ),
                 Client::Consumer(_) => self.consumers.schedule_event(delivery),
                 Client::Application(_) | Client::Operator(_) => {}
             }
         }
     }
 
-    /// Delivers an input to a process if it is still the same incarnation. A slow process handles its inputs in the
-    /// order of their arrival.
+    /// Delivers an input to a process if it is still the same incarnation. A slow process handles
+    /// its inputs in the order of their arrival.
     pub(super) fn deliver(&mut self, arrival: ScheduledInput) -> Result<(), Violation> {
-        let ScheduledInput { to, incarnation, input: what } = arrival;
-        let Some(machine) = self.machines.get_mut(&to).filter(|machine| machine.incarnation == incarnation) else {
+        let ScheduledInput {
+            to,
+            incarnation,
+            input: what,
+        } = arrival;
+        let Some(machine) = self
+            .machines
+            .get_mut(&to)
+            .filter(|machine| machine.incarnation == incarnation)
+        else {
             return Ok(());
         };
         if machine.process.is_none() {
@@ -52,24 +67,43 @@ impl World {
             machine.pending_inputs.extend(what);
             return Ok(());
         }
-        let (was_empty, busy) = (machine.pending_inputs.is_empty(), self.now < machine.busy_until);
+        let (was_empty, busy) = (
+            machine.pending_inputs.is_empty(),
+            self.now < machine.busy_until,
+        );
         machine.pending_inputs.extend(what);
-        let next = if busy { None } else { machine.pending_inputs.pop_front() };
+        let next = if busy {
+            None
+        } else {
+            machine.pending_inputs.pop_front()
+        };
         if next.is_some() {
             machine.busy_until = self.now.plus(machine.processing_delay);
         }
-        // When the process is free again, it takes the first waiting input, and then schedules the next one.
+        // When the process is free again, it takes the first waiting input, and then schedules the
+        // next one.
         if !machine.pending_inputs.is_empty() && (next.is_some() || was_empty) {
             let at = machine.busy_until;
-            self.event_queue.push(at, ScheduledInput { to, incarnation, input: None });
+            self.event_queue.push(
+                at,
+                ScheduledInput {
+                    to,
+                    incarnation,
+                    input: None,
+                },
+            );
         }
         next.map_or(Ok(()), |what| self.run_process(to, what))
     }
 
     pub(super) fn run_process(&mut self, to: NodeId, what: ProcessInput) -> Result<(), Violation> {
-        let Some(machine) = self.machines.get_mut(&to) else { return Ok(()) };
+        let Some(machine) = self.machines.get_mut(&to) else {
+            return Ok(());
+        };
         let clock = machine.clock;
-        let Some(process) = machine.process.as_mut() else { return Ok(()) };
+        let Some(process) = machine.process.as_mut() else {
+            return Ok(());
+        };
         let mut out = std::mem::take(&mut self.output_buffer);
         self.statistics.node_steps = self.statistics.node_steps.saturating_add(1);
         self.trace.fold(self.now.0);
@@ -81,8 +115,13 @@ impl World {
         self.check_nodes(&[to])
     }
 
-    pub(super) fn apply_outputs(&mut self, from: NodeId, mut out: Vec<ProcessOutput>) -> Result<(), Violation> {
-        self.trace.fold(u64::try_from(out.len()).unwrap_or(u64::MAX));
+    pub(super) fn apply_outputs(
+        &mut self,
+        from: NodeId,
+        mut out: Vec<ProcessOutput>,
+    ) -> Result<(), Violation> {
+        self.trace
+            .fold(u64::try_from(out.len()).unwrap_or(u64::MAX));
         for one in out.drain(..) {
             match one {
                 ProcessOutput::Send(to, frame) => self.send_frame(from, to, frame),
@@ -92,23 +131,35 @@ impl World {
                     if self.setup.policy.llm.rules.is_empty() {
                         self.checks.check_prompt(scene!(self), from, &prompt)?;
                     }
-                    let question = OpenReview { brief, node: from, incident, plan };
+                    let question = OpenReview {
+                        brief,
+                        node: from,
+                        incident,
+                        plan,
+                    };
                     if self.setup.reviewer == SimulatedReviewer::Real {
                         self.open_reviews.push(question);
                     } else {
-                        let (after, review) = self.setup.reviewer.review(&question.brief, &mut self.rngs.reviewer);
+                        let (after, review) = self
+                            .setup
+                            .reviewer
+                            .review(&question.brief, &mut self.rngs.reviewer);
                         self.answer_review(&question, review, after);
                     }
                 }
                 ProcessOutput::Answer(ticket, answer) => {
                     if !self.other_terminals.remove(&ticket) {
-                        self.timeline.push((self.now, TimelineEvent::OperatorAnswered(ticket, answer.clone())));
+                        self.timeline.push((
+                            self.now,
+                            TimelineEvent::OperatorAnswered(ticket, answer.clone()),
+                        ));
                     }
                     self.operator_answers.insert(ticket, *answer);
                 }
                 ProcessOutput::CheckEvent(note) => self.on_check_event(from, note)?,
                 ProcessOutput::Exit(reason) => {
-                    self.timeline.push((self.now, TimelineEvent::ProcessExited(from, reason)));
+                    self.timeline
+                        .push((self.now, TimelineEvent::ProcessExited(from, reason)));
                     self.exit_process(from);
                 }
             }
@@ -130,8 +181,17 @@ impl World {
     }
 
     pub(super) fn schedule_input(&mut self, to: NodeId, at: Timestamp, what: ProcessInput) {
-        let Some(incarnation) = self.machines.get(&to).map(|machine| machine.incarnation) else { return };
-        self.event_queue.push(at.max(self.now), ScheduledInput { to, incarnation, input: Some(what) });
+        let Some(incarnation) = self.machines.get(&to).map(|machine| machine.incarnation) else {
+            return;
+        };
+        self.event_queue.push(
+            at.max(self.now),
+            ScheduledInput {
+                to,
+                incarnation,
+                input: Some(what),
+            },
+        );
     }
 
     fn send_frame(&mut self, from: NodeId, to: NodeId, frame: Frame) {
@@ -156,13 +216,21 @@ impl World {
     fn persist(&mut self, node: NodeId, persist: tanist_core::consensus::Persist) {
         let (token, synced) = (persist.token, persist.must_sync);
         let now = self.now;
-        let Some(machine) = self.machines.get_mut(&node) else { return };
+        let Some(machine) = self.machines.get_mut(&node) else {
+            return;
+        };
         match machine.disk.write(now, persist, &mut self.rngs.disks) {
             WriteCompletion::At(at) => {
-                let took = if synced { at.since(now) } else { std::time::Duration::ZERO };
+                let took = if synced {
+                    at.since(now)
+                } else {
+                    std::time::Duration::ZERO
+                };
                 self.schedule_input(node, at, ProcessInput::DiskDone(token, took));
             }
-            WriteCompletion::AfterStall => machine.stalled_writes.push((token, synced.then_some(now))),
+            WriteCompletion::AfterStall => {
+                machine.stalled_writes.push((token, synced.then_some(now)))
+            }
             WriteCompletion::Failed => self.schedule_input(node, now, ProcessInput::DiskFailed),
         }
     }
@@ -175,9 +243,9 @@ impl World {
                     self.isolate(broker);
                 }
             }
-            CheckEvent::RoleChanged(NodeRole::Leader(term)) => {
-                self.timeline.push((self.now, TimelineEvent::BecameLeader(node, term)))
-            }
+            CheckEvent::RoleChanged(NodeRole::Leader(term)) => self
+                .timeline
+                .push((self.now, TimelineEvent::BecameLeader(node, term))),
             CheckEvent::RoleChanged(NodeRole::Follower { .. } | NodeRole::Leaderless(_))
             | CheckEvent::StepFinished(..) => {}
             CheckEvent::RecordCommitted(kept) => {
@@ -188,20 +256,28 @@ impl World {
                     if let Some(finding) = finding_of(&kept.record.body) {
                         self.fault_history.note_finding(finding, self.now);
                     }
-                    self.timeline
-                        .push((self.now, TimelineEvent::RecordCommitted(kept.head.index, Box::new(kept.record))));
+                    self.timeline.push((
+                        self.now,
+                        TimelineEvent::RecordCommitted(kept.head.index, Box::new(kept.record)),
+                    ));
                 }
             }
             CheckEvent::ChangeRequestSent { request, .. } => {
                 self.statistics.change_requests = self.statistics.change_requests.saturating_add(1);
-                self.timeline.push((self.now, TimelineEvent::ChangeRequestSent(node, request)));
+                self.timeline
+                    .push((self.now, TimelineEvent::ChangeRequestSent(node, request)));
             }
             CheckEvent::Notified(alerts) => {
                 let messages = self.inbox.receive(self.now, node, alerts);
-                self.timeline
-                    .extend(messages.into_iter().map(|message| (self.now, TimelineEvent::Alert(Box::new(message)))));
+                self.timeline.extend(
+                    messages
+                        .into_iter()
+                        .map(|message| (self.now, TimelineEvent::Alert(Box::new(message)))),
+                );
             }
-            CheckEvent::Warning(message) => self.timeline.push((self.now, TimelineEvent::Warning(node, message))),
+            CheckEvent::Warning(message) => self
+                .timeline
+                .push((self.now, TimelineEvent::Warning(node, message))),
         }
         Ok(())
     }

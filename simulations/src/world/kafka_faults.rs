@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, ExpectedFinding, finding_deadlines, gray_deadlines};
+use crate::checks::{
+    AFTEREFFECTS_MAX, BrokerFault, ExpectedFinding, finding_deadlines, gray_deadlines,
+};
 use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
@@ -14,15 +16,16 @@ use tanist_model::time::Timestamp;
 
 use super::{World, scene};
 
-/// How long the trio must have been healthy if a health score is still above zero. By then, the trio has a leader (3 s),
-/// a restarted node has opened its connections and received two metadata records, and nothing waits for a slow process
-/// or disk any more.
+/// How long the trio must have been healthy if a health score is still above zero. By then, the
+/// trio has a leader (3 s), a restarted node has opened its connections and received two metadata
+/// records, and nothing waits for a slow process or disk any more.
 const LOCAL_HEALTH_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// How long the nodes need to see that clients write steadily.
 const STEADY_TRAFFIC_AFTER: Duration = Duration::from_secs(30);
 
-/// How long after an earlier fault a gray failure must be found again. Tanist gives a broker a minute after its start.
+/// How long after an earlier fault a gray failure must be found again. Tanist gives a broker a
+/// minute after its start.
 const SETTLED_AFTER: Duration = AFTEREFFECTS_MAX.saturating_add(Duration::from_secs(60));
 
 impl World {
@@ -32,7 +35,9 @@ impl World {
     pub fn inflict(&mut self, fault: &Fault) -> Result<(), ImpossibleFault> {
         let affected = self.affected_brokers(fault);
         let expected = match affected.as_slice() {
-            [(broker, Some(finding))] if fault.targets.len() == 1 && self.has_detection_deadline(*broker) => {
+            [(broker, Some(finding))]
+                if fault.targets.len() == 1 && self.has_detection_deadline(*broker) =>
+            {
                 Some((*broker, *finding))
             }
             _ => None,
@@ -47,13 +52,15 @@ impl World {
             *count = count.saturating_add(1);
             self.fault_history.last_changes.insert(key, self.now);
             self.fault_history.last_durations.remove(&key);
-            self.fault_history.of_brokers.extend(key.map(|broker| BrokerFault {
-                broker,
-                kind: fault.kind,
-                began_at: self.now,
-                ended_at: None,
-                reported_at: None,
-            }));
+            self.fault_history
+                .of_brokers
+                .extend(key.map(|broker| BrokerFault {
+                    broker,
+                    kind: fault.kind,
+                    began_at: self.now,
+                    ended_at: None,
+                    reported_at: None,
+                }));
         }
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
@@ -77,13 +84,21 @@ impl World {
                 *count = count.saturating_sub(1);
             }
             let before = self.fault_history.last_changes.insert(*key, self.now);
-            self.fault_history.last_durations.insert(*key, before.map_or(Duration::MAX, |began| self.now.since(began)));
+            self.fault_history.last_durations.insert(
+                *key,
+                before.map_or(Duration::MAX, |began| self.now.since(began)),
+            );
         }
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
-            let own =
-                self.fault_history.of_brokers.iter_mut().filter(|own| (own.broker, own.kind) == (broker, fault.kind));
-            own.filter(|own| own.ended_at.is_none()).take(1).for_each(|own| own.ended_at = Some(self.now));
+            let own = self
+                .fault_history
+                .of_brokers
+                .iter_mut()
+                .filter(|own| (own.broker, own.kind) == (broker, fault.kind));
+            own.filter(|own| own.ended_at.is_none())
+                .take(1)
+                .for_each(|own| own.ended_at = Some(self.now));
             self.restart_isolated(broker);
         }
         Ok(())
@@ -91,8 +106,11 @@ impl World {
 
     /// Does what `isolate.command` does: it ends the broker's process.
     pub(super) fn isolate(&mut self, broker: BrokerId) {
-        let victim =
-            if self.setup.injected == InjectedBug::IsolatesAnotherBroker { BrokerId(broker.0 + 1) } else { broker };
+        let victim = if self.setup.injected == InjectedBug::IsolatesAnotherBroker {
+            BrokerId(broker.0 + 1)
+        } else {
+            broker
+        };
         if self.kafka.inject(self.now, &Fault::kill(victim)).is_ok() {
             self.isolated.insert(broker, victim);
             self.deliver_kafka_events();
@@ -102,11 +120,9 @@ impl World {
 
     /// Starts an isolated broker again when it would have come back by itself with Kafka alone.
     fn restart_isolated(&mut self, broker: BrokerId) {
-        let is_kept_down = self
-            .fault_history
-            .of_brokers
-            .iter()
-            .any(|fault| fault.broker == broker && fault.ended_at.is_none() && keeps_broker_down(fault.kind));
+        let is_kept_down = self.fault_history.of_brokers.iter().any(|fault| {
+            fault.broker == broker && fault.ended_at.is_none() && keeps_broker_down(fault.kind)
+        });
         if !is_kept_down
             && let Some(victim) = self.isolated.remove(&broker)
             && self.kafka.heal(self.now, &Fault::kill(victim)).is_ok()
@@ -130,14 +146,21 @@ impl World {
         &self.fault_history.of_brokers
     }
 
-    /// Sends requests of another tool to a controller, one after the other. Each call uses a new connection, as a new
-    /// process would.
+    /// Sends requests of another tool to a controller, one after the other. Each call uses a new
+    /// connection, as a new process would.
     pub fn send_external_requests(&mut self, to: ControllerId, requests: Vec<ClusterRequest>) {
         self.checks.clear_expected_findings();
         self.external_clients = self.external_clients.saturating_add(1);
-        let line = ConnectionId::new(Client::Operator(self.external_clients), Endpoint::Controller(to));
+        let line = ConnectionId::new(
+            Client::Operator(self.external_clients),
+            Endpoint::Controller(to),
+        );
         for request in requests {
-            if let ClusterRequest::Shared(Request::Reassign { reassignments: orders, .. }) = &request {
+            if let ClusterRequest::Shared(Request::Reassign {
+                reassignments: orders,
+                ..
+            }) = &request
+            {
                 // The other tool is now responsible for the order of these partitions.
                 for order in orders {
                     self.initial_orders.remove(&order.partition);
@@ -149,59 +172,95 @@ impl World {
         self.deliver_kafka_events();
     }
 
-    /// Returns whether there is no open incident about a broker. Otherwise a new fault does not open one.
+    /// Returns whether there is no open incident about a broker. Otherwise a new fault does not
+    /// open one.
     fn has_no_incident_of(&self, broker: BrokerId) -> bool {
         let state = self.leader().and_then(|leader| self.state_of(leader));
-        state.is_some_and(|state| !state.incidents.values().any(|incident| incident.finding.broker == broker))
+        state.is_some_and(|state| {
+            !state
+                .incidents
+                .values()
+                .any(|incident| incident.finding.broker == broker)
+        })
     }
 
-    /// Returns whether a new fault of this broker must be detected in time: Kafka and the trio have been healthy for a
-    /// while, enough nodes vote, and no incident about the broker is open.
+    /// Returns whether a new fault of this broker must be detected in time: Kafka and the trio have
+    /// been healthy for a while, enough nodes vote, and no incident about the broker is open.
     fn has_detection_deadline(&self, broker: BrokerId) -> bool {
         let scene = scene!(self);
         let local_health = scene.local_health();
-        let settle_time = if local_health.highest == 0 { AFTEREFFECTS_MAX } else { LOCAL_HEALTH_SETTLE_TIME };
+        let settle_time = if local_health.highest == 0 {
+            AFTEREFFECTS_MAX
+        } else {
+            LOCAL_HEALTH_SETTLE_TIME
+        };
         scene.trio_healthy_for(settle_time)
             && local_health.quorum_votes()
             && self.fault_history.all_quiet_for(self.now, AFTEREFFECTS_MAX)
             && self.has_no_incident_of(broker)
     }
 
-    /// Returns the brokers that a fault affects, each with the findings that must follow. There are none if the broker
-    /// led nothing or was already faulty, or if the active controller is affected too: its metadata log is needed for
-    /// the finding.
+    /// Returns the brokers that a fault affects, each with the findings that must follow. There are
+    /// none if the broker led nothing or was already faulty, or if the active controller is
+    /// affected too: its metadata log is needed for the finding.
     fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<ExpectedFinding>)> {
         let of = |broker: BrokerId| {
             let shows_gray_failures = fault.targets.len() == 1 && self.has_telling_traffic(broker);
-            let deadlines =
-                if shows_gray_failures { gray_deadlines(fault.kind) } else { finding_deadlines(fault.kind) };
-            let (has_fault, truth) = (self.fault_history.is_active(Some(broker)), self.kafka.truth());
+            let deadlines = if shows_gray_failures {
+                gray_deadlines(fault.kind)
+            } else {
+                finding_deadlines(fault.kind)
+            };
+            let (has_fault, truth) = (
+                self.fault_history.is_active(Some(broker)),
+                self.kafka.truth(),
+            );
             let controller = truth.affected_controller(fault.kind, broker);
-            let hits_active_controller = controller.is_some() && controller == truth.active_controller();
+            let hits_active_controller =
+                controller.is_some() && controller == truth.active_controller();
             let is_detectable = !deadlines.is_empty()
                 && !has_fault
                 && !hits_active_controller
                 && truth.is_operational(broker)
                 && truth.leads(broker);
-            (broker, is_detectable.then(|| ExpectedFinding::new(self.now, deadlines, self.learned_timeout(broker))))
+            (
+                broker,
+                is_detectable.then(|| {
+                    ExpectedFinding::new(self.now, deadlines, self.learned_timeout(broker))
+                }),
+            )
         };
-        self.fault_keys(fault).into_iter().flatten().map(of).collect()
+        self.fault_keys(fault)
+            .into_iter()
+            .flatten()
+            .map(of)
+            .collect()
     }
 
-    /// Returns whether the clients' traffic shows each gray failure of this broker: they have written to all partitions for a
-    /// while, nothing has disturbed them, and the broker leads several partitions and follows several leaders.
+    /// Returns whether the clients' traffic shows each gray failure of this broker: they have
+    /// written to all partitions for a while, nothing has disturbed them, and the broker leads
+    /// several partitions and follows several leaders.
     fn has_telling_traffic(&self, broker: BrokerId) -> bool {
         let truth = self.kafka.truth();
         let is_usual = |id| {
             truth.is_written(id)
-                && truth.isr(id).is_some_and(|isr| 3 <= isr.len() && truth.min_isr(id) <= Some(isr.len()))
+                && truth
+                    .isr(id)
+                    .is_some_and(|isr| 3 <= isr.len() && truth.min_isr(id) <= Some(isr.len()))
         };
-        let own =
-            || truth.partitions().filter(|id| truth.replicas(*id).is_some_and(|replicas| replicas.contains(&broker)));
+        let own = || {
+            truth.partitions().filter(|id| {
+                truth
+                    .replicas(*id)
+                    .is_some_and(|replicas| replicas.contains(&broker))
+            })
+        };
         let leaders: BTreeSet<_> = own().map(|id| truth.leader(id)).collect();
         let is_undisturbed = self.fault_history.all_quiet_for(self.now, SETTLED_AFTER)
             && self.external_clients == 0
-            && !self.checks.is_disturbed_since(self.now.minus(STEADY_TRAFFIC_AFTER));
+            && !self
+                .checks
+                .is_disturbed_since(self.now.minus(STEADY_TRAFFIC_AFTER));
         is_undisturbed
             && STEADY_TRAFFIC_AFTER <= self.now.since(self.fault_history.trio_changed_at)
             && truth.partitions().all(is_usual)
@@ -209,30 +268,42 @@ impl World {
             && 2 <= own().filter(|id| truth.leader(*id) == Some(broker)).count()
     }
 
-    /// Returns the keys of a fault in the fault history: the affected brokers, and `None` if a controller or its
-    /// network is affected.
+    /// Returns the keys of a fault in the fault history: the affected brokers, and `None` if a
+    /// controller or its network is affected.
     fn fault_keys(&self, fault: &Fault) -> BTreeSet<Option<BrokerId>> {
         let truth = self.kafka.truth();
         let of = |target: &FaultTarget| {
             let broker = truth.broker_in_process(*target);
             let kind = fault.kind.at_failover().unwrap_or(fault.kind);
-            let whole = broker.is_none_or(|broker| truth.affected_controller(kind, broker).is_some());
+            let whole =
+                broker.is_none_or(|broker| truth.affected_controller(kind, broker).is_some());
             [broker].into_iter().chain(whole.then_some(None))
         };
         fault.targets.iter().flat_map(of).collect()
     }
 
-    /// Returns how much the broker's own pauses have extended its timeout, at the node where this is most. It is zero
-    /// for a broker without earlier faults if all nodes are healthy.
+    /// Returns how much the broker's own pauses have extended its timeout, at the node where this
+    /// is most. It is zero for a broker without earlier faults if all nodes are healthy.
     fn learned_timeout(&self, broker: BrokerId) -> Duration {
-        if !self.fault_history.last_changes.contains_key(&Some(broker)) && scene!(self).local_health().highest == 0 {
+        if !self.fault_history.last_changes.contains_key(&Some(broker))
+            && scene!(self).local_health().highest == 0
+        {
             return Duration::ZERO;
         }
         let timeout = |machine: &Machine| {
             let watch = machine.process.as_ref()?.controller.broker_tracker();
-            Some(watch.detection(broker, machine.clock.local(self.now))?.timeout)
+            Some(
+                watch
+                    .detection(broker, machine.clock.local(self.now))?
+                    .timeout,
+            )
         };
-        let most = self.machines.values().filter_map(timeout).max().unwrap_or_default();
+        let most = self
+            .machines
+            .values()
+            .filter_map(timeout)
+            .max()
+            .unwrap_or_default();
         most.saturating_sub(DetectPolicy::default().timeout)
     }
 }
@@ -259,14 +330,20 @@ mod tests {
     use crate::world::WorldSetup;
     use tanist_model::observation::{BrokerObservation, MetadataLagState, Reachability};
 
-    /// Returns whether the trio has a leader and each node knows the reachability and metadata lag of all brokers.
+    /// Returns whether the trio has a leader and each node knows the reachability and metadata lag
+    /// of all brokers.
     fn all_know(world: &World) -> bool {
         let is_known = |broker: &BrokerObservation| {
             !matches!(broker.reachability, Reachability::Unknown(_))
                 && broker.metadata_lag.state != MetadataLagState::Unknown
         };
         let knows = |machine: &Machine| {
-            let watch = machine.process.as_ref().expect("the node is running").controller.broker_tracker();
+            let watch = machine
+                .process
+                .as_ref()
+                .expect("the node is running")
+                .controller
+                .broker_tracker();
             let brokers = watch.report(machine.clock.local(world.now)).brokers;
             brokers.len() == 4 && brokers.values().all(is_known)
         };

@@ -31,7 +31,9 @@ impl World {
     pub fn start(&mut self, id: NodeId) -> Result<(), NodeFaultError> {
         let seed = self.rngs.seeds.next_u64();
         let mut out = Vec::new();
-        let Some(machine) = self.machines.get_mut(&id) else { return Err(NodeFaultError(format!("there is no {id}"))) };
+        let Some(machine) = self.machines.get_mut(&id) else {
+            return Err(NodeFaultError(format!("there is no {id}")));
+        };
         if machine.process.is_some() {
             return Err(NodeFaultError(format!("{id} runs already")));
         }
@@ -40,7 +42,8 @@ impl World {
         let started = machine.start(&self.setup, seed, &mut context);
         self.fault_history.trio_changed_at = self.now;
         self.statistics.restarts = self.statistics.restarts.saturating_add(1);
-        started.map_err(|error: StartError| NodeFaultError(format!("{id} does not start: {error}")))?;
+        started
+            .map_err(|error: StartError| NodeFaultError(format!("{id} does not start: {error}")))?;
         // A new process cannot violate an invariant yet.
         let _ = self.apply_outputs(id, out);
         self.deliver_kafka_events();
@@ -60,7 +63,9 @@ impl World {
 
     /// Removes a process: its connections are reset, and the other nodes notice.
     pub(super) fn exit_process(&mut self, id: NodeId) {
-        let Some(machine) = self.machines.get_mut(&id) else { return };
+        let Some(machine) = self.machines.get_mut(&id) else {
+            return;
+        };
         machine.process = None;
         machine.incarnation = machine.incarnation.saturating_add(1);
         machine.pending_inputs.clear();
@@ -69,13 +74,29 @@ impl World {
         self.fault_history.trio_changed_at = self.now;
         self.checks.on_process_exit(id);
         self.inbox.on_process_exit(id);
-        let brokers = self.setup.brokers.iter().map(|broker| Endpoint::Broker(*broker));
+        let brokers = self
+            .setup
+            .brokers
+            .iter()
+            .map(|broker| Endpoint::Broker(*broker));
         for to in brokers {
             for connection in 0..=u8::MAX {
-                self.kafka.close(self.now, ConnectionId { client: Client::Node(id), endpoint: to, index: connection });
+                self.kafka.close(
+                    self.now,
+                    ConnectionId {
+                        client: Client::Node(id),
+                        endpoint: to,
+                        index: connection,
+                    },
+                );
             }
         }
-        let others: Vec<NodeId> = self.machines.keys().copied().filter(|other| self.has_process(*other)).collect();
+        let others: Vec<NodeId> = self
+            .machines
+            .keys()
+            .copied()
+            .filter(|other| self.has_process(*other))
+            .collect();
         for to in others {
             if self.net.fault(id, to).cut == Cut::No {
                 self.schedule_input(to, self.now.plus(RESET_DELAY), ProcessInput::LinkDown(id));
@@ -88,8 +109,13 @@ impl World {
     /// Errors: the node is not running.
     pub fn suspend_process(&mut self, id: NodeId) -> Result<(), NodeFaultError> {
         self.fault_history.trio_changed_at = self.now;
-        let machine = self.machines.get_mut(&id).filter(|machine| machine.process.is_some());
-        machine.ok_or_else(|| NodeFaultError(format!("{id} does not run")))?.run_state = RunState::Suspended;
+        let machine = self
+            .machines
+            .get_mut(&id)
+            .filter(|machine| machine.process.is_some());
+        machine
+            .ok_or_else(|| NodeFaultError(format!("{id} does not run")))?
+            .run_state = RunState::Suspended;
         Ok(())
     }
 
@@ -98,12 +124,18 @@ impl World {
     /// Errors: the first invariant that is violated.
     pub fn continue_process(&mut self, id: NodeId) -> Result<(), Violation> {
         self.fault_history.trio_changed_at = self.now;
-        let Some(machine) = self.machines.get_mut(&id) else { return Ok(()) };
+        let Some(machine) = self.machines.get_mut(&id) else {
+            return Ok(());
+        };
         machine.run_state = RunState::Running;
         let waited = std::mem::take(&mut machine.pending_inputs);
         let incarnation = machine.incarnation;
         for what in waited {
-            self.deliver(ScheduledInput { to: id, incarnation, input: Some(what) })?;
+            self.deliver(ScheduledInput {
+                to: id,
+                incarnation,
+                input: Some(what),
+            })?;
         }
         Ok(())
     }
@@ -111,9 +143,15 @@ impl World {
     /// Sets or ends a fault of a node's disk. The writes of a stalled disk finish when it recovers.
     ///
     /// Errors: the node does not exist.
-    pub fn set_disk_fault(&mut self, id: NodeId, fault: Option<DiskFault>) -> Result<(), NodeFaultError> {
+    pub fn set_disk_fault(
+        &mut self,
+        id: NodeId,
+        fault: Option<DiskFault>,
+    ) -> Result<(), NodeFaultError> {
         self.fault_history.trio_changed_at = self.now;
-        let Some(machine) = self.machines.get_mut(&id) else { return Err(NodeFaultError(format!("there is no {id}"))) };
+        let Some(machine) = self.machines.get_mut(&id) else {
+            return Err(NodeFaultError(format!("there is no {id}")));
+        };
         machine.disk.fault = fault;
         if fault != Some(DiskFault::Stalled) {
             for (token, since) in std::mem::take(&mut machine.stalled_writes) {
@@ -151,9 +189,17 @@ impl World {
     }
 
     pub fn set_isolation(&mut self, id: NodeId, cut: Cut) {
-        let others: Vec<NodeId> = self.machines.keys().filter(|other| **other != id).copied().collect();
+        let others: Vec<NodeId> = self
+            .machines
+            .keys()
+            .filter(|other| **other != id)
+            .copied()
+            .collect();
         for other in others {
-            let fault = LinkFault { cut, ..LinkFault::default() };
+            let fault = LinkFault {
+                cut,
+                ..LinkFault::default()
+            };
             self.set_link_fault(id, other, fault);
             self.set_link_fault(other, id, fault);
         }
@@ -171,17 +217,28 @@ impl World {
                 self.fault_history.pause_files.remove(&id);
             }
         }
-        self.schedule_input(id, self.now.plus(PAUSE_FILE_POLL_INTERVAL), ProcessInput::PauseFile(file));
+        self.schedule_input(
+            id,
+            self.now.plus(PAUSE_FILE_POLL_INTERVAL),
+            ProcessInput::PauseFile(file),
+        );
     }
 
     /// Sends an operator's request to a node. Returns the ticket for [`Self::take_answer`].
     pub fn send_operator_request(&mut self, id: NodeId, by: &str, body: RequestBody) -> u64 {
         let request_id = RequestId(self.operator_requests.saturating_add(1));
-        self.schedule_request(id, OperatorRequest { id: request_id, by: Person(by.to_owned()), body })
+        self.schedule_request(
+            id,
+            OperatorRequest {
+                id: request_id,
+                by: Person(by.to_owned()),
+                body,
+            },
+        )
     }
 
-    /// Passes a request to a node that somebody has made in another terminal. Returns the ticket for
-    /// [`Self::take_answer`].
+    /// Passes a request to a node that somebody has made in another terminal. Returns the ticket
+    /// for [`Self::take_answer`].
     pub fn pass_request(&mut self, id: NodeId, request: OperatorRequest) -> u64 {
         let ticket = self.schedule_request(id, request);
         self.other_terminals.insert(ticket);
@@ -190,7 +247,11 @@ impl World {
 
     fn schedule_request(&mut self, id: NodeId, request: OperatorRequest) -> u64 {
         self.operator_requests = self.operator_requests.saturating_add(1);
-        self.schedule_input(id, self.now, ProcessInput::OperatorRequest(self.operator_requests, Box::new(request)));
+        self.schedule_input(
+            id,
+            self.now,
+            ProcessInput::OperatorRequest(self.operator_requests, Box::new(request)),
+        );
         self.operator_requests
     }
 }

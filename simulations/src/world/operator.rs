@@ -1,6 +1,8 @@
-//! A simulated operator who regularly approves all pending plans and changes, and restarts brokers that run unregistered.
+//! A simulated operator who regularly approves all pending plans and changes, and restarts brokers
+//! that run unregistered.
 //!
-//! Approving everything must never do harm. The operator only knows what Tanist's leader and Kafka's own tools show.
+//! Approving everything must never do harm. The operator only knows what Tanist's leader and
+//! Kafka's own tools show.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,18 +32,27 @@ pub(super) struct SimulatedOperator {
 impl SimulatedOperator {
     pub(super) fn new(interval: Duration, now: Timestamp) -> Self {
         let interval = interval.max(OPERATOR_INTERVAL_MIN);
-        Self { interval, next_check: now.plus(interval), restarting: BTreeSet::new() }
+        Self {
+            interval,
+            next_check: now.plus(interval),
+            restarting: BTreeSet::new(),
+        }
     }
 }
 
 impl World {
     /// Returns the time of the operator's next check if it is not after `end`.
     pub(super) fn next_operator_check(&self, end: Timestamp) -> Option<Timestamp> {
-        self.operator.as_ref().map(|operator| operator.next_check).filter(|next| *next <= end)
+        self.operator
+            .as_ref()
+            .map(|operator| operator.next_check)
+            .filter(|next| *next <= end)
     }
 
     pub(super) fn run_operator(&mut self) {
-        let Some(operator) = self.operator.as_mut() else { return };
+        let Some(operator) = self.operator.as_mut() else {
+            return;
+        };
         operator.next_check = self.now.plus(operator.interval);
         let restarting = std::mem::take(&mut operator.restarting);
         for broker in restarting {
@@ -59,13 +70,23 @@ impl World {
     }
 
     fn approve_pending(&mut self) {
-        let Some((leader, state)) = self.leader().and_then(|leader| Some((leader, self.state_of(leader)?))) else {
+        let Some((leader, state)) = self
+            .leader()
+            .and_then(|leader| Some((leader, self.state_of(leader)?)))
+        else {
             return;
         };
-        let pending: Vec<DigestPrefix> =
-            state.pending_approvals.keys().filter_map(|digest| digest.to_string().parse().ok()).collect();
-        let awaits_approval = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-        let changes = state.changes.iter().filter(|(_, change)| awaits_approval(change));
+        let pending: Vec<DigestPrefix> = state
+            .pending_approvals
+            .keys()
+            .filter_map(|digest| digest.to_string().parse().ok())
+            .collect();
+        let awaits_approval =
+            |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+        let changes = state
+            .changes
+            .iter()
+            .filter(|(_, change)| awaits_approval(change));
         let changes: Vec<ChangeId> = changes.map(|(id, _)| *id).collect();
         for digest in pending {
             self.send_operator_request(leader, OPERATOR_NAME, RequestBody::Approve { digest });
@@ -78,11 +99,20 @@ impl World {
 
     /// Returns the brokers that run unregistered and for which there is an alert.
     fn reported_unregistered(&self) -> BTreeSet<BrokerId> {
-        let Some(state) = self.leader().and_then(|leader| self.state_of(leader)) else { return BTreeSet::new() };
+        let Some(state) = self.leader().and_then(|leader| self.state_of(leader)) else {
+            return BTreeSet::new();
+        };
         let truth = self.kafka.truth();
-        let has_alert = |incident: &&Incident| state.alerts.contains_key(&incident.alert.to_string());
-        let reported = state.incidents.values().filter(has_alert).map(|incident| incident.finding.broker);
-        reported.filter(|broker| truth.is_operational(*broker) && truth.registration(*broker).is_none()).collect()
+        let has_alert =
+            |incident: &&Incident| state.alerts.contains_key(&incident.alert.to_string());
+        let reported = state
+            .incidents
+            .values()
+            .filter(has_alert)
+            .map(|incident| incident.finding.broker);
+        reported
+            .filter(|broker| truth.is_operational(*broker) && truth.registration(*broker).is_none())
+            .collect()
     }
 }
 
@@ -95,7 +125,8 @@ mod tests {
 
     const BROKER: BrokerId = BrokerId(1);
 
-    /// Returns whether b1 still leads partitions 20 s after its clients were cut off, which Kafka does not notice.
+    /// Returns whether b1 still leads partitions 20 s after its clients were cut off, which Kafka
+    /// does not notice.
     fn leads_after_a_cut(operator: Option<Duration>) -> bool {
         let kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);
         let mut plan = WorldSetup::new(7, kafka);
@@ -103,14 +134,20 @@ mod tests {
         plan.operator_interval = operator;
         let mut world = World::new(&plan);
         run(&mut world, 30);
-        world.inflict(&"client-cut b1".parse().expect("a fault")).expect("b1 is running");
+        world
+            .inflict(&"client-cut b1".parse().expect("a fault"))
+            .expect("b1 is running");
         run(&mut world, 20);
         let truth = world.kafka().truth();
-        truth.partitions().any(|id| truth.leader(id) == Some(BROKER))
+        truth
+            .partitions()
+            .any(|id| truth.leader(id) == Some(BROKER))
     }
 
     fn run(world: &mut World, seconds: u64) {
-        world.run_for(Duration::from_secs(seconds)).unwrap_or_else(|violation| panic!("{violation}"));
+        world
+            .run_for(Duration::from_secs(seconds))
+            .unwrap_or_else(|violation| panic!("{violation}"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Reads all consumer groups, over connections that nothing else uses.
 //!
-//! Each broker gets one request at a time, and none while brokers take over the partitions of a failed one.
+//! Each broker gets one request at a time, and none while brokers take over the partitions of a
+//! failed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +11,14 @@ use futures::future::join_all;
 
 use super::TcpNetwork;
 use super::wire::{
-    Answer, Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Rights, TopicPartition, WireError,
-    is_denial,
+    Answer, Connection, GroupProtocol, ListedGroup, LogPoint, Members, Options, Rights,
+    TopicPartition, WireError, is_denial,
 };
 use crate::adapters::clock;
 use tanist_core::kafka::Client;
-use tanist_core::monitor::groups::{Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions};
+use tanist_core::monitor::groups::{
+    Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
+};
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{GroupState, ReadingCost};
 use tanist_model::time::Timestamp;
@@ -67,18 +70,36 @@ impl GroupReader {
     pub fn new(client: Arc<Client<TcpNetwork>>, options: &Options) -> Self {
         // With a client ID of its own, a quota for that ID does not slow down the pings.
         let client_id = Arc::from("tanist-groups");
-        let options = Options { rights: Rights::ReadOnly, client_id, frame_bytes_max: 64 << 20, ..options.clone() };
-        Self { client, options, links: BTreeMap::new(), denied: BTreeMap::new() }
+        let options = Options {
+            rights: Rights::ReadOnly,
+            client_id,
+            frame_bytes_max: 64 << 20,
+            ..options.clone()
+        };
+        Self {
+            client,
+            options,
+            links: BTreeMap::new(),
+            denied: BTreeMap::new(),
+        }
     }
 
-    /// Reads the groups, and then the logs of their partitions and of `more`. What fails is missing in the result.
-    pub async fn read(&mut self, topology: &Topology, more: impl Iterator<Item = PartitionId>) -> GroupsReading {
+    /// Reads the groups, and then the logs of their partitions and of `more`. What fails is missing
+    /// in the result.
+    pub async fn read(
+        &mut self,
+        topology: &Topology,
+        more: impl Iterator<Item = PartitionId>,
+    ) -> GroupsReading {
         self.connect(topology).await;
         let (names, now) = (PartitionNames::of(topology), clock::timestamp());
-        self.denied.retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
+        self.denied
+            .retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
         let (names, denied) = (&names, &self.denied);
-        let answers =
-            self.links.iter_mut().map(async |(broker, link)| (*broker, link.groups(*broker, names, denied).await));
+        let answers = self
+            .links
+            .iter_mut()
+            .map(async |(broker, link)| (*broker, link.groups(*broker, names, denied).await));
         let answers = join_all(answers).await;
         let mut reading = GroupsReading::default();
         for (broker, answer) in answers {
@@ -87,81 +108,157 @@ impl GroupReader {
                 continue;
             };
             reading.groups.extend(groups);
-            self.denied.extend(denied.into_iter().map(|name| (name, now)));
+            self.denied
+                .extend(denied.into_iter().map(|name| (name, now)));
         }
         reading.denied = self.denied.len();
-        let read = reading.groups.values().flat_map(|group| group.partitions(topology));
+        let read = reading
+            .groups
+            .values()
+            .flat_map(|group| group.partitions(topology));
         let partitions: BTreeSet<PartitionId> = read.chain(more).collect();
-        let mut look_up = async |point| self.look_up(names, partitions.iter().map(|id| (*id, point)).collect()).await;
-        let (starts, stable) = (look_up(LogPoint::Start).await, look_up(LogPoint::LastStable).await);
+        let mut look_up = async |point| {
+            self.look_up(names, partitions.iter().map(|id| (*id, point)).collect())
+                .await
+        };
+        let (starts, stable) = (
+            look_up(LogPoint::Start).await,
+            look_up(LogPoint::LastStable).await,
+        );
         let ends = look_up(LogPoint::HighWatermark).await;
         reading.wall_ms = clock::wall_ms();
         let range = |id: &PartitionId| {
-            let offset = |answers: &TimeAnswers| answers.get(id).copied().flatten().map(|(offset, _)| offset);
-            Some((*id, LogRange { start: offset(&starts)?, last_stable: offset(&stable)?, end: offset(&ends)? }))
+            let offset = |answers: &TimeAnswers| {
+                answers.get(id).copied().flatten().map(|(offset, _)| offset)
+            };
+            Some((
+                *id,
+                LogRange {
+                    start: offset(&starts)?,
+                    last_stable: offset(&stable)?,
+                    end: offset(&ends)?,
+                },
+            ))
         };
         reading.logs = partitions.iter().filter_map(range).collect();
         reading
     }
 
     /// Asks the leaders which records were written at these times.
-    pub async fn look_up_times(&mut self, topology: &Topology, questions: TimeQuestions) -> TimeAnswers {
-        let points = questions.into_iter().map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
-        self.look_up(&PartitionNames::of(topology), points.collect()).await
+    pub async fn look_up_times(
+        &mut self,
+        topology: &Topology,
+        questions: TimeQuestions,
+    ) -> TimeAnswers {
+        let points = questions
+            .into_iter()
+            .map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
+        self.look_up(&PartitionNames::of(topology), points.collect())
+            .await
     }
 
     /// Returns the cost since [`Self::read`] last began.
     pub fn cost(&self) -> ReadingCost {
-        let busiest_broker = self.links.values().map(|link| link.busy).max().unwrap_or_default();
-        ReadingCost { requests: self.links.values().map(|link| link.requests).sum(), busiest_broker }
+        let busiest_broker = self
+            .links
+            .values()
+            .map(|link| link.busy)
+            .max()
+            .unwrap_or_default();
+        ReadingCost {
+            requests: self.links.values().map(|link| link.requests).sum(),
+            busiest_broker,
+        }
     }
 
     async fn connect(&mut self, topology: &Topology) {
         self.client.wait_for_takeover().await;
-        let (mut earlier, client, options) = (std::mem::take(&mut self.links), &self.client, &self.options);
-        let brokers = client.network.addresses().into_iter().filter(|(broker, _)| topology.is_active(*broker));
+        let (mut earlier, client, options) =
+            (std::mem::take(&mut self.links), &self.client, &self.options);
+        let brokers = client
+            .network
+            .addresses()
+            .into_iter()
+            .filter(|(broker, _)| topology.is_active(*broker));
         let links = brokers.map(|(broker, address)| {
             let open = earlier.remove(&broker).and_then(|link| link.connection);
             async move {
-                let connection = match open.filter(|open| *open.peer() == address && open.closed_already().is_none()) {
+                let connection = match open
+                    .filter(|open| *open.peer() == address && open.closed_already().is_none())
+                {
                     Some(open) => Some(open),
                     // The probes report why a broker cannot be reached.
                     None => Connection::open(&address, options).await.ok(),
                 };
-                (broker, Link { client: Arc::clone(client), connection, requests: 0, busy: Duration::ZERO })
+                (
+                    broker,
+                    Link {
+                        client: Arc::clone(client),
+                        connection,
+                        requests: 0,
+                        busy: Duration::ZERO,
+                    },
+                )
             }
         });
         self.links = join_all(links).await.into_iter().collect();
     }
 
-    async fn look_up(&mut self, names: &PartitionNames<'_>, points: Vec<(PartitionId, LogPoint)>) -> TimeAnswers {
+    async fn look_up(
+        &mut self,
+        names: &PartitionNames<'_>,
+        points: Vec<(PartitionId, LogPoint)>,
+    ) -> TimeAnswers {
         let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, LogPoint)>> = BTreeMap::new();
         for (id, point) in points {
-            let leader = names.topology.partitions.get(&id).and_then(|partition| partition.leader);
+            let leader = names
+                .topology
+                .partitions
+                .get(&id)
+                .and_then(|partition| partition.leader);
             if let Some((leader, topic)) = leader.zip(names.topology.topics.get(&id.topic)) {
-                by_leader.entry(leader).or_default().push((TopicPartition::new(&topic.name, id.number), point));
+                by_leader
+                    .entry(leader)
+                    .or_default()
+                    .push((TopicPartition::new(&topic.name, id.number), point));
             }
         }
         let answers = self.links.iter_mut().map(async |(broker, link)| {
             let mut found = Vec::new();
-            for some in by_leader.get(broker).into_iter().flat_map(|all| all.chunks(PARTITIONS_PER_REQUEST)) {
-                found.extend(link.ask(async |open| open.look_up(some, TIMEOUT).await).await.unwrap_or_default());
+            for some in by_leader
+                .get(broker)
+                .into_iter()
+                .flat_map(|all| all.chunks(PARTITIONS_PER_REQUEST))
+            {
+                found.extend(
+                    link.ask(async |open| open.look_up(some, TIMEOUT).await)
+                        .await
+                        .unwrap_or_default(),
+                );
             }
             found
         });
         let found = join_all(answers).await.into_iter().flatten();
-        found.filter_map(|(partition, record)| Some((names.id(&partition)?, record))).collect()
+        found
+            .filter_map(|(partition, record)| Some((names.id(&partition)?, record)))
+            .collect()
     }
 }
 
 impl Link {
     /// Sends one request. Returns `None` if it fails.
-    async fn ask<T>(&mut self, request: impl AsyncFnOnce(&Connection) -> Result<Answer<T>, WireError>) -> Option<T> {
+    async fn ask<T>(
+        &mut self,
+        request: impl AsyncFnOnce(&Connection) -> Result<Answer<T>, WireError>,
+    ) -> Option<T> {
         let connection = self.connection.as_ref()?;
         self.client.wait_for_takeover().await;
         self.requests = self.requests.saturating_add(1);
         let result = request(connection).await;
-        if !matches!(result, Ok(_) | Err(WireError::Refused { .. } | WireError::Denied { .. })) {
+        if !matches!(
+            result,
+            Ok(_) | Err(WireError::Refused { .. } | WireError::Denied { .. })
+        ) {
             self.connection = None;
         }
         let answer = result.ok()?;
@@ -172,7 +269,8 @@ impl Link {
         Some(answer.body)
     }
 
-    /// Reads the groups that this broker coordinates, except the `denied` ones. Returns `None` if a request fails.
+    /// Reads the groups that this broker coordinates, except the `denied` ones. Returns `None` if a
+    /// request fails.
     async fn groups(
         &mut self,
         broker: BrokerId,
@@ -180,14 +278,23 @@ impl Link {
         denied: &BTreeMap<String, Timestamp>,
     ) -> Option<GroupsOfBroker> {
         let mut listed = self.ask(async |open| open.groups(TIMEOUT).await).await?;
-        listed.retain(|group| group.name.len() <= NAME_BYTES_MAX && !denied.contains_key(&group.name));
+        listed.retain(|group| {
+            group.name.len() <= NAME_BYTES_MAX && !denied.contains_key(&group.name)
+        });
         let mut found = GroupsOfBroker::default();
         for some in listed.chunks(GROUPS_PER_REQUEST) {
             let all: Vec<String> = some.iter().map(|group| group.name.clone()).collect();
-            let commits = self.ask(async |open| open.commits(&all, TIMEOUT).await).await?;
+            let commits = self
+                .ask(async |open| open.commits(&all, TIMEOUT).await)
+                .await?;
             let mut commits: BTreeMap<String, _> = commits.into_iter().collect();
             let mut members = self.members(some).await?;
-            for ListedGroup { name, state, protocol } in some {
+            for ListedGroup {
+                name,
+                state,
+                protocol,
+            } in some
+            {
                 let commits = match commits.remove(name) {
                     Some(Ok(commits)) => commits,
                     Some(Err(code)) if is_denial(code) => {
@@ -200,17 +307,32 @@ impl Link {
                 let commits = commits.iter().filter_map(|(at, offset, epoch)| {
                     Some((
                         names.id(at)?,
-                        Commit { offset: Offset(u64::try_from(*offset).ok()?), has_epoch: epoch.is_some() },
+                        Commit {
+                            offset: Offset(u64::try_from(*offset).ok()?),
+                            has_epoch: epoch.is_some(),
+                        },
                     ))
                 });
-                let members = if *state == GroupState::Empty { Some(Vec::new()) } else { members.remove(name) };
+                let members = if *state == GroupState::Empty {
+                    Some(Vec::new())
+                } else {
+                    members.remove(name)
+                };
                 let members = members.map(|all| {
                     all.into_iter()
-                        .map(|(member, own)| (member, own.iter().filter_map(|at| names.id(at)).collect()))
+                        .map(|(member, own)| {
+                            (member, own.iter().filter_map(|at| names.id(at)).collect())
+                        })
                         .collect()
                 });
                 let (subscribes, commits) = (*protocol != GroupProtocol::None, commits.collect());
-                let group = DescribedGroup { coordinator: broker, state: *state, members, subscribes, commits };
+                let group = DescribedGroup {
+                    coordinator: broker,
+                    state: *state,
+                    members,
+                    subscribes,
+                    commits,
+                };
                 found.groups.insert(name.clone(), group);
             }
         }
@@ -220,28 +342,57 @@ impl Link {
     /// Reads the members of those groups that have some and whose protocol Tanist knows.
     async fn members(&mut self, groups: &[ListedGroup]) -> Option<BTreeMap<String, Members>> {
         let with = |protocol| {
-            let active = groups.iter().filter(|group| group.protocol == protocol && group.state != GroupState::Empty);
-            active.map(|group| group.name.clone()).collect::<Vec<String>>()
+            let active = groups
+                .iter()
+                .filter(|group| group.protocol == protocol && group.state != GroupState::Empty);
+            active
+                .map(|group| group.name.clone())
+                .collect::<Vec<String>>()
         };
-        let (classic, new, mut found) = (with(GroupProtocol::Classic), with(GroupProtocol::Consumer), Vec::new());
+        let (classic, new, mut found) = (
+            with(GroupProtocol::Classic),
+            with(GroupProtocol::Consumer),
+            Vec::new(),
+        );
         if !classic.is_empty() {
-            found.extend(self.ask(async |open| open.classic_members(&classic, TIMEOUT).await).await?);
+            found.extend(
+                self.ask(async |open| open.classic_members(&classic, TIMEOUT).await)
+                    .await?,
+            );
         }
         if !new.is_empty() {
-            found.extend(self.ask(async |open| open.members(&new, TIMEOUT).await).await?);
+            found.extend(
+                self.ask(async |open| open.members(&new, TIMEOUT).await)
+                    .await?,
+            );
         }
-        Some(found.into_iter().filter_map(|(name, members)| Some((name, members.ok()?))).collect())
+        Some(
+            found
+                .into_iter()
+                .filter_map(|(name, members)| Some((name, members.ok()?)))
+                .collect(),
+        )
     }
 }
 
 impl<'a> PartitionNames<'a> {
     fn of(topology: &'a Topology) -> Self {
-        Self { topology, ids: topology.topics.iter().map(|(id, topic)| (topic.name.as_str(), *id)).collect() }
+        Self {
+            topology,
+            ids: topology
+                .topics
+                .iter()
+                .map(|(id, topic)| (topic.name.as_str(), *id))
+                .collect(),
+        }
     }
 
     /// Returns `None` if the partition does not exist. Groups can keep offsets of deleted topics.
     fn id(&self, name: &TopicPartition) -> Option<PartitionId> {
-        let id = PartitionId { topic: *self.ids.get(name.topic.as_str())?, number: name.partition };
+        let id = PartitionId {
+            topic: *self.ids.get(name.topic.as_str())?,
+            number: name.partition,
+        };
         self.topology.partitions.contains_key(&id).then_some(id)
     }
 }

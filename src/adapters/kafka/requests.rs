@@ -1,4 +1,5 @@
-//! Sends the requests of [`tanist_core::kafka`] in Kafka's protocol, and converts names and numbers.
+//! Sends the requests of [`tanist_core::kafka`] in Kafka's protocol, and converts names and
+//! numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -7,9 +8,9 @@ use std::time::Duration;
 use super::tcp::{lock, pong};
 use super::topology::{registrations, to_model};
 use super::wire::{
-    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order, PartitionOutcome,
-    Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter, TopicOutcome, TopicPartition,
-    TopicView,
+    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order,
+    PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter,
+    TopicOutcome, TopicPartition, TopicView,
 };
 use crate::adapters::clock;
 use tanist_core::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
@@ -32,7 +33,8 @@ const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// The settings of topics that decide how safe records are and how long they stay, and those that slow down replication.
+/// The settings of topics that decide how safe records are and how long they stay, and those that
+/// slow down replication.
 const MONITORED_SETTINGS: [&str; 8] = [
     MIN_ISR,
     "unclean.leader.election.enable",
@@ -62,7 +64,11 @@ struct TopicNames {
 
 impl Directory {
     pub(super) fn new(cluster: Option<ClusterId>) -> Self {
-        Self { cluster, brokers: BTreeMap::new(), topics: Arc::default() }
+        Self {
+            cluster,
+            brokers: BTreeMap::new(),
+            topics: Arc::default(),
+        }
     }
 
     fn learn_topic(&mut self, id: TopicId, name: &str) {
@@ -73,11 +79,14 @@ impl Directory {
         }
     }
 
-    /// Forgets deleted topics once they are the majority. A single broker may not know the newest topics yet.
+    /// Forgets deleted topics once they are the majority. A single broker may not know the newest
+    /// topics yet.
     fn forget_topics_except(&mut self, existing: &Topology) {
         if existing.topics.len().saturating_mul(2) < self.topics.by_id.len() {
             let topics = Arc::make_mut(&mut self.topics);
-            topics.by_id.retain(|id, _| existing.topics.contains_key(id));
+            topics
+                .by_id
+                .retain(|id, _| existing.topics.contains_key(id));
             topics.ids.retain(|_, id| existing.topics.contains_key(id));
         }
     }
@@ -85,8 +94,12 @@ impl Directory {
 
 impl TopicNames {
     fn name(&self, id: TopicId) -> Result<String, CallError> {
-        let unknown =
-            || CallError::not_sent(Cause::Other(ProbeError::Stale), format!("the name of topic {id} is not known"));
+        let unknown = || {
+            CallError::not_sent(
+                Cause::Other(ProbeError::Stale),
+                format!("the name of topic {id} is not known"),
+            )
+        };
         self.by_id.get(&id).cloned().ok_or_else(unknown)
     }
 
@@ -95,7 +108,10 @@ impl TopicNames {
     }
 
     fn partition(&self, name: &TopicPartition) -> Option<PartitionId> {
-        self.ids.get(&name.topic).map(|&topic| PartitionId { topic, number: name.partition })
+        self.ids.get(&name.topic).map(|&topic| PartitionId {
+            topic,
+            number: name.partition,
+        })
     }
 
     fn configured(&self, owner: SettingOwner) -> Result<Configured, CallError> {
@@ -108,7 +124,9 @@ impl TopicNames {
 
     /// Returns an error if Kafka refused everything.
     fn setting_results(&self, altered: Vec<Altered>) -> Result<Reply, CallError> {
-        if let Some((code, message)) = altered.first().and_then(|first| Some((first.error?, first.message.clone())))
+        if let Some((code, message)) = altered
+            .first()
+            .and_then(|first| Some((first.error?, first.message.clone())))
             && altered.iter().all(|altered| altered.error.is_some())
         {
             return Err(refused(code, message));
@@ -121,7 +139,9 @@ impl TopicNames {
             };
             Some((owner, altered.error))
         };
-        Ok(Reply::SettingResults(altered.into_iter().filter_map(result).collect()))
+        Ok(Reply::SettingResults(
+            altered.into_iter().filter_map(result).collect(),
+        ))
     }
 
     /// If a partition has several results, an error wins.
@@ -147,19 +167,35 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) async fn send(&self, request: Request) -> Result<Reply, CallError> {
-        let (open, within, names) = (&*self.open, self.within, Arc::clone(&lock(&self.directory).topics));
+        let (open, within, names) = (
+            &*self.open,
+            self.within,
+            Arc::clone(&lock(&self.directory).topics),
+        );
         Ok(match request {
             Request::Ping => Reply::Pong(pong(&open.ping(within).await?, open)),
-            Request::Topology if open.features().agreed(Api::DescribeTopicPartitions).is_some() => {
-                let (cluster, topics) = tokio::join!(self.describe_cluster(), open.eligibility(&[], within));
+            Request::Topology
+                if open
+                    .features()
+                    .agreed(Api::DescribeTopicPartitions)
+                    .is_some() =>
+            {
+                let (cluster, topics) =
+                    tokio::join!(self.describe_cluster(), open.eligibility(&[], within));
                 self.topology(Some(cluster?), topics?.body)
             }
             Request::Topology => self.read_metadata(&BTreeSet::new(), &names).await?,
             Request::Metadata(topics) => self.read_metadata(&topics, &names).await?,
             Request::DescribeCluster => {
                 let view = self.describe_cluster().await?;
-                let registered = registrations(&view).into_iter().map(|(id, known)| (id, known.state)).collect();
-                Reply::Cluster { registered, includes_fenced: view.includes_fenced }
+                let registered = registrations(&view)
+                    .into_iter()
+                    .map(|(id, known)| (id, known.state))
+                    .collect();
+                Reply::Cluster {
+                    registered,
+                    includes_fenced: view.includes_fenced,
+                }
             }
             Request::Quorum => {
                 let incomplete = || {
@@ -172,28 +208,73 @@ impl Exchange {
             }
             Request::Offsets { hosted, led } => {
                 let (broker, sent_at) = (self.broker(), clock::timestamp());
-                let log_ends = self.list_offsets(&hosted, ReplicaSide::OwnLog, &names).await?;
+                let log_ends = self
+                    .list_offsets(&hosted, ReplicaSide::OwnLog, &names)
+                    .await?;
                 // Log ends are useful without high watermarks, too.
-                let high_watermarks =
-                    self.list_offsets(&led, ReplicaSide::HighWatermark, &names).await.unwrap_or_default();
-                let high_watermarks = high_watermarks.into_iter().map(|(id, end)| (id, end.offset)).collect();
-                Reply::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks })
+                let high_watermarks = self
+                    .list_offsets(&led, ReplicaSide::HighWatermark, &names)
+                    .await
+                    .unwrap_or_default();
+                let high_watermarks = high_watermarks
+                    .into_iter()
+                    .map(|(id, end)| (id, end.offset))
+                    .collect();
+                Reply::Offsets(OffsetsReading {
+                    broker,
+                    sent_at,
+                    log_ends,
+                    high_watermarks,
+                })
             }
-            Request::LogDirs => Reply::LogDirs(log_dirs_reading(self.broker(), &open.log_dirs(within).await?, &names)),
+            Request::LogDirs => Reply::LogDirs(log_dirs_reading(
+                self.broker(),
+                &open.log_dirs(within).await?,
+                &names,
+            )),
             Request::BrokerSettings => Reply::BrokerSettings(self.read_broker_settings().await?),
-            Request::TopicSettings(topics) => Reply::TopicSettings(self.read_topic_settings(&topics, &names).await?),
-            Request::ListReassignments => {
-                let convert = |Reassigning { partition, replicas, adding, removing }| {
-                    let [replicas, adding, removing] =
-                        [replicas, adding, removing].map(|ids| ids.into_iter().map(BrokerId).collect());
-                    Some((names.partition(&partition)?, OngoingReassignment { replicas, adding, removing }))
-                };
-                Reply::Reassignments(open.reassignments(within).await?.body.into_iter().filter_map(convert).collect())
+            Request::TopicSettings(topics) => {
+                Reply::TopicSettings(self.read_topic_settings(&topics, &names).await?)
             }
-            Request::Reassign { reassignments, factor_change } => {
+            Request::ListReassignments => {
+                let convert = |Reassigning {
+                                   partition,
+                                   replicas,
+                                   adding,
+                                   removing,
+                               }| {
+                    let [replicas, adding, removing] = [replicas, adding, removing]
+                        .map(|ids| ids.into_iter().map(BrokerId).collect());
+                    Some((
+                        names.partition(&partition)?,
+                        OngoingReassignment {
+                            replicas,
+                            adding,
+                            removing,
+                        },
+                    ))
+                };
+                Reply::Reassignments(
+                    open.reassignments(within)
+                        .await?
+                        .body
+                        .into_iter()
+                        .filter_map(convert)
+                        .collect(),
+                )
+            }
+            Request::Reassign {
+                reassignments,
+                factor_change,
+            } => {
                 let orders = reassignments.into_iter().map(|reassignment| {
-                    let replicas = reassignment.replicas.map(|ids| ids.into_iter().map(|id| id.0).collect());
-                    Ok(Order { partition: names.partition_name(reassignment.partition)?, replicas })
+                    let replicas = reassignment
+                        .replicas
+                        .map(|ids| ids.into_iter().map(|id| id.0).collect());
+                    Ok(Order {
+                        partition: names.partition_name(reassignment.partition)?,
+                        replicas,
+                    })
                 });
                 let orders = orders.collect::<Result<Vec<_>, CallError>>()?;
                 names.partition_results(open.reassign(&orders, factor_change, within).await?.body)
@@ -203,25 +284,46 @@ impl Exchange {
                 names.partition_results(open.check_replica(partition, broker.0, within).await?.body)
             }
             Request::ElectLeaders { kind, partitions } => {
-                let partitions =
-                    partitions.into_iter().map(|id| names.partition_name(id)).collect::<Result<Vec<_>, _>>()?;
+                let partitions = partitions
+                    .into_iter()
+                    .map(|id| names.partition_name(id))
+                    .collect::<Result<Vec<_>, _>>()?;
                 names.partition_results(open.elect(kind, &partitions, within).await?.body)
             }
-            Request::UnregisterBroker(broker) => open.unregister(broker.0, within).await.map(|_| Reply::Done)?,
+            Request::UnregisterBroker(broker) => open
+                .unregister(broker.0, within)
+                .await
+                .map(|_| Reply::Done)?,
             Request::AlterSettings(settings) => {
-                let changes = settings.into_iter().map(|(owner, values)| Ok((names.configured(owner)?, values)));
+                let changes = settings
+                    .into_iter()
+                    .map(|(owner, values)| Ok((names.configured(owner)?, values)));
                 let changes = changes.collect::<Result<Vec<_>, CallError>>()?;
                 names.setting_results(open.alter_all(&changes, within).await?.body)?
             }
-            Request::CreatePartitions { topic, existing, replicas } => {
-                let count = usize::try_from(existing).unwrap_or(usize::MAX).saturating_add(replicas.len());
+            Request::CreatePartitions {
+                topic,
+                existing,
+                replicas,
+            } => {
+                let count = usize::try_from(existing)
+                    .unwrap_or(usize::MAX)
+                    .saturating_add(replicas.len());
                 let count = i32::try_from(count).unwrap_or(i32::MAX);
-                let answer =
-                    open.create_partitions(&names.name(topic)?, count, &broker_numbers(replicas), within).await?;
+                let answer = open
+                    .create_partitions(
+                        &names.name(topic)?,
+                        count,
+                        &broker_numbers(replicas),
+                        within,
+                    )
+                    .await?;
                 topic_result(answer.body).map(|_| Reply::Done)?
             }
             Request::CreateTopic(topic) => {
-                let answer = open.create_topics(std::slice::from_ref(&topic), within).await?;
+                let answer = open
+                    .create_topics(std::slice::from_ref(&topic), within)
+                    .await?;
                 let id = TopicId(*topic_result(answer.body)?.id.as_bytes());
                 lock(&self.directory).learn_topic(id, topic.name.text());
                 Reply::TopicCreated(id)
@@ -232,39 +334,78 @@ impl Exchange {
     fn broker(&self) -> BrokerId {
         match self.peer {
             Peer::Broker(id) => id,
-            // Kafka's value for an unknown broker. Such a connection is only used to find the brokers.
+            // Kafka's value for an unknown broker. Such a connection is only used to find the
+            // brokers.
             Peer::Bootstrap(_) => BrokerId(-1),
         }
     }
 
-    /// Lists the registered brokers and stores their addresses, unless they belong to another cluster.
+    /// Lists the registered brokers and stores their addresses, unless they belong to another
+    /// cluster.
     async fn describe_cluster(&self) -> Result<ClusterView, CallError> {
         let view = self.open.cluster(self.within).await?.body;
         let mut directory = lock(&self.directory);
-        if directory.cluster.get_or_insert_with(|| ClusterId(view.cluster_id.clone())).0 != view.cluster_id {
-            let message = format!("{} belongs to the cluster {}", self.open.peer(), view.cluster_id);
-            return Err(CallError::sent(Cause::Other(ProbeError::WrongCluster), message));
+        if directory
+            .cluster
+            .get_or_insert_with(|| ClusterId(view.cluster_id.clone()))
+            .0
+            != view.cluster_id
+        {
+            let message = format!(
+                "{} belongs to the cluster {}",
+                self.open.peer(),
+                view.cluster_id
+            );
+            return Err(CallError::sent(
+                Cause::Other(ProbeError::WrongCluster),
+                message,
+            ));
         }
-        directory.brokers.extend(view.nodes.iter().map(|node| (BrokerId(node.id), node.endpoint.clone())));
+        directory.brokers.extend(
+            view.nodes
+                .iter()
+                .map(|node| (BrokerId(node.id), node.endpoint.clone())),
+        );
         Ok(view)
     }
 
     /// Reads these topics. If the set is empty, reads all topics and the brokers.
-    async fn read_metadata(&self, topics: &BTreeSet<TopicId>, names: &TopicNames) -> Result<Reply, CallError> {
-        let wanted: Vec<String> = topics.iter().filter_map(|id| names.name(*id).ok()).collect();
+    async fn read_metadata(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        names: &TopicNames,
+    ) -> Result<Reply, CallError> {
+        let wanted: Vec<String> = topics
+            .iter()
+            .filter_map(|id| names.name(*id).ok())
+            .collect();
         let is_known = !topics.is_empty() && wanted.len() == topics.len();
-        let filter = if is_known { TopicFilter::Named(&wanted) } else { TopicFilter::All };
+        let filter = if is_known {
+            TopicFilter::Named(&wanted)
+        } else {
+            TopicFilter::All
+        };
         // `Metadata` lists only unfenced brokers.
-        let cluster = async { if topics.is_empty() { self.describe_cluster().await.map(Some) } else { Ok(None) } };
+        let cluster = async {
+            if topics.is_empty() {
+                self.describe_cluster().await.map(Some)
+            } else {
+                Ok(None)
+            }
+        };
         let (cluster, answer) = tokio::join!(cluster, self.open.topology(filter, self.within));
         Ok(self.topology(cluster?, answer?.body.topics))
     }
 
-    /// Converts an answer and stores the names of its topics. With `cluster`, it must contain all topics.
+    /// Converts an answer and stores the names of its topics. With `cluster`, it must contain all
+    /// topics.
     fn topology(&self, cluster: Option<ClusterView>, topics: Vec<TopicView>) -> Reply {
         let topology = to_model(cluster.as_ref(), topics);
         let mut directory = lock(&self.directory);
-        topology.topics.iter().for_each(|(id, topic)| directory.learn_topic(*id, &topic.name));
+        topology
+            .topics
+            .iter()
+            .for_each(|(id, topic)| directory.learn_topic(*id, &topic.name));
         if cluster.is_some() {
             directory.forget_topics_except(&topology);
         }
@@ -277,16 +418,27 @@ impl Exchange {
         side: ReplicaSide,
         names: &TopicNames,
     ) -> Result<BTreeMap<PartitionId, LogEnd>, CallError> {
-        let partitions: Vec<TopicPartition> =
-            partitions.iter().filter_map(|id| names.partition_name(*id).ok()).collect();
+        let partitions: Vec<TopicPartition> = partitions
+            .iter()
+            .filter_map(|id| names.partition_name(*id).ok())
+            .collect();
         let convert = |end: EndOffset| {
-            let log_end =
-                LogEnd { offset: offset(end.end_offset.ok()?)?, leader_epoch: end.leader_epoch.map(LeaderEpoch) };
+            let log_end = LogEnd {
+                offset: offset(end.end_offset.ok()?)?,
+                leader_epoch: end.leader_epoch.map(LeaderEpoch),
+            };
             Some((names.partition(&end.partition)?, log_end))
         };
         let mut offsets = BTreeMap::new();
         for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            offsets.extend(self.open.end_offsets(chunk, side, self.within).await?.body.into_iter().filter_map(convert));
+            offsets.extend(
+                self.open
+                    .end_offsets(chunk, side, self.within)
+                    .await?
+                    .body
+                    .into_iter()
+                    .filter_map(convert),
+            );
         }
         Ok(offsets)
     }
@@ -297,13 +449,31 @@ impl Exchange {
         names: &TopicNames,
     ) -> Result<TopicSettings, CallError> {
         let mut read = TopicSettings::default();
-        let changeable: BTreeSet<&str> = TOPIC_SETTINGS.iter().map(|setting| setting.name).collect();
-        let wanted: Vec<&str> = changeable.union(&MONITORED_SETTINGS.into()).copied().collect();
-        let topics: Vec<_> = topics.iter().filter_map(|id| names.name(*id).ok()).map(Configured::Topic).collect();
+        let changeable: BTreeSet<&str> =
+            TOPIC_SETTINGS.iter().map(|setting| setting.name).collect();
+        let wanted: Vec<&str> = changeable
+            .union(&MONITORED_SETTINGS.into())
+            .copied()
+            .collect();
+        let topics: Vec<_> = topics
+            .iter()
+            .filter_map(|id| names.name(*id).ok())
+            .map(Configured::Topic)
+            .collect();
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-            for setting in self.open.settings(chunk, &wanted, self.within).await?.body.found {
-                let (Configured::Topic(name), Some(value)) = (setting.of, setting.value) else { continue };
-                let Some(id) = names.ids.get(&name) else { continue };
+            for setting in self
+                .open
+                .settings(chunk, &wanted, self.within)
+                .await?
+                .body
+                .found
+            {
+                let (Configured::Topic(name), Some(value)) = (setting.of, setting.value) else {
+                    continue;
+                };
+                let Some(id) = names.ids.get(&name) else {
+                    continue;
+                };
                 if setting.name == MIN_ISR
                     && let Ok(value) = value.parse()
                 {
@@ -315,7 +485,10 @@ impl Exchange {
                     own.insert(setting.name.clone(), value.clone());
                 }
                 if MONITORED_SETTINGS.contains(&setting.name.as_str()) {
-                    read.effective.entry(*id).or_default().insert(setting.name, value);
+                    read.effective
+                        .entry(*id)
+                        .or_default()
+                        .insert(setting.name, value);
                 }
             }
         }
@@ -324,11 +497,19 @@ impl Exchange {
 
     async fn read_broker_settings(&self) -> Result<BrokerSettings, CallError> {
         let changeable = BROKER_SETTINGS.iter().map(|known| known.setting.name);
-        let only_read = [KafkaTimeout::BrokerSession.name(), NoOffsetsTopic::SETTING, AUTHORIZER];
+        let only_read = [
+            KafkaTimeout::BrokerSession.name(),
+            NoOffsetsTopic::SETTING,
+            AUTHORIZER,
+        ];
         let names: Vec<&str> = changeable.chain(THROTTLE_RATES).chain(only_read).collect();
         let answer = self
             .open
-            .settings(&[Configured::Broker(self.broker().0), Configured::AllBrokers], &names, self.within)
+            .settings(
+                &[Configured::Broker(self.broker().0), Configured::AllBrokers],
+                &names,
+                self.within,
+            )
             .await?;
         if let Some((_, code)) = answer.body.refused.first() {
             return Err(refused(*code, None));
@@ -358,7 +539,11 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
     let replicas = || quorum.voters.iter().chain(&quorum.observers);
     let end = |replica: &QuorumReplica| replica.log_end_offset.and_then(offset);
     // The active controller counts as having fetched at the time of its answer.
-    let now_ms = quorum.voters.iter().filter_map(|voter| voter.last_fetch_ms).max();
+    let now_ms = quorum
+        .voters
+        .iter()
+        .filter_map(|voter| voter.last_fetch_ms)
+        .max();
     let fetched_ago = |voter: &QuorumReplica| {
         let ago_ms = now_ms?.saturating_sub(voter.last_fetch_ms?);
         u64::try_from(ago_ms).ok().map(Duration::from_millis)
@@ -368,9 +553,17 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
         controller: ControllerId(leader),
         controller_epoch: ControllerEpoch(quorum.leader_epoch),
         high_watermark: quorum.high_watermark.and_then(offset)?,
-        controller_log_end: replicas().find(|replica| replica.id == leader).and_then(end)?,
-        log_ends: replicas().filter_map(|replica| Some((BrokerId(replica.id), end(replica)?))).collect(),
-        voters: quorum.voters.iter().map(|voter| (ControllerId(voter.id), fetched_ago(voter))).collect(),
+        controller_log_end: replicas()
+            .find(|replica| replica.id == leader)
+            .and_then(end)?,
+        log_ends: replicas()
+            .filter_map(|replica| Some((BrokerId(replica.id), end(replica)?)))
+            .collect(),
+        voters: quorum
+            .voters
+            .iter()
+            .map(|voter| (ControllerId(voter.id), fetched_ago(voter)))
+            .collect(),
     })
 }
 
@@ -378,11 +571,17 @@ fn offset(raw: i64) -> Option<Offset> {
     u64::try_from(raw).ok().map(Offset)
 }
 
-fn log_dirs_reading(broker: BrokerId, answer: &Answer<Vec<LogDir>>, names: &TopicNames) -> LogDirsReading {
+fn log_dirs_reading(
+    broker: BrokerId,
+    answer: &Answer<Vec<LogDir>>,
+    names: &TopicNames,
+) -> LogDirsReading {
     let (mut replica_bytes, mut replica_dirs) = (BTreeMap::new(), BTreeMap::new());
     for (position, dir) in answer.body.iter().enumerate() {
         for replica in dir.replicas.iter().filter(|replica| !replica.future) {
-            let Some((id, size)) = names.partition(&replica.partition).zip(u64::try_from(replica.size_bytes).ok())
+            let Some((id, size)) = names
+                .partition(&replica.partition)
+                .zip(u64::try_from(replica.size_bytes).ok())
             else {
                 continue;
             };
@@ -392,8 +591,17 @@ fn log_dirs_reading(broker: BrokerId, answer: &Answer<Vec<LogDir>>, names: &Topi
             }
         }
     }
-    let (sent_at, dirs) = (clock::timestamp_of(answer.asked_at), answer.body.iter().map(log_dir_state).collect());
-    LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs }
+    let (sent_at, dirs) = (
+        clock::timestamp_of(answer.asked_at),
+        answer.body.iter().map(log_dir_state).collect(),
+    );
+    LogDirsReading {
+        broker,
+        sent_at,
+        dirs,
+        replica_bytes,
+        replica_dirs,
+    }
 }
 
 fn log_dir_state(dir: &LogDir) -> LogDirState {
@@ -407,13 +615,20 @@ fn log_dir_state(dir: &LogDir) -> LogDirState {
 }
 
 fn broker_numbers(replicas: Vec<Vec<BrokerId>>) -> Vec<Vec<i32>> {
-    replicas.into_iter().map(|ids| ids.into_iter().map(|id| id.0).collect()).collect()
+    replicas
+        .into_iter()
+        .map(|ids| ids.into_iter().map(|id| id.0).collect())
+        .collect()
 }
 
 /// Returns the result of a request for one topic.
 fn topic_result(outcomes: Vec<TopicOutcome>) -> Result<TopicOutcome, CallError> {
     match outcomes.into_iter().next() {
-        Some(TopicOutcome { error: Some(code), message, .. }) => Err(refused(code, message)),
+        Some(TopicOutcome {
+            error: Some(code),
+            message,
+            ..
+        }) => Err(refused(code, message)),
         Some(outcome) => Ok(outcome),
         None => Err(CallError::sent(
             Cause::Other(ProbeError::Malformed),
@@ -437,8 +652,16 @@ mod tests {
         let mut directory = Directory::new(None);
         (1..=4).for_each(|id| directory.learn_topic(TopicId([id; 16]), &format!("t{id}")));
         let mut names_after = |existing: &[u8]| {
-            let topic =
-                |id: &u8| (TopicId([*id; 16]), Topic { name: format!("t{id}"), internal: false, min_isr: None });
+            let topic = |id: &u8| {
+                (
+                    TopicId([*id; 16]),
+                    Topic {
+                        name: format!("t{id}"),
+                        internal: false,
+                        min_isr: None,
+                    },
+                )
+            };
             directory.forget_topics_except(&Topology {
                 topics: existing.iter().map(topic).collect(),
                 ..Topology::default()

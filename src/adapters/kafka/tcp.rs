@@ -13,7 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::KafkaOptions;
 use super::requests::{Directory, Exchange};
-use super::wire::{Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError};
+use super::wire::{
+    Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError,
+};
 use crate::adapters::clock;
 use crate::adapters::vital::vital;
 use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
@@ -42,10 +44,27 @@ pub struct TcpConnection {
 }
 
 impl TcpNetwork {
-    pub(super) fn new(options: KafkaOptions, observations: mpsc::Sender<Observation>, stop: CancellationToken) -> Self {
-        let KafkaOptions { bootstrap, connect, cluster, role, .. } = options;
+    pub(super) fn new(
+        options: KafkaOptions,
+        observations: mpsc::Sender<Observation>,
+        stop: CancellationToken,
+    ) -> Self {
+        let KafkaOptions {
+            bootstrap,
+            connect,
+            cluster,
+            role,
+            ..
+        } = options;
         let directory = Arc::new(Mutex::new(Directory::new(cluster)));
-        Self { bootstrap, connect: Mutex::new(connect), directory, role, observations, stop }
+        Self {
+            bootstrap,
+            connect: Mutex::new(connect),
+            directory,
+            role,
+            observations,
+            stop,
+        }
     }
 
     /// Changes whether steps may change Kafka. Connections with other rights are not used again.
@@ -66,7 +85,11 @@ impl TcpNetwork {
     }
 
     fn rights(&self, purpose: Purpose) -> Rights {
-        if purpose == Purpose::Steps { lock(&self.connect).rights } else { Rights::ReadOnly }
+        if purpose == Purpose::Steps {
+            lock(&self.connect).rights
+        } else {
+            Rights::ReadOnly
+        }
     }
 
     /// Returns the connection, unless it has failed or the address or the rights have changed.
@@ -95,20 +118,51 @@ impl Network for TcpNetwork {
         purpose: Purpose,
         within: Duration,
     ) -> Result<(TcpConnection, Pong), CallError> {
-        let unknown =
-            || CallError::not_sent(Cause::Other(ProbeError::NoRoute), format!("no address is known for {peer:?}"));
-        let (address, rights) = (self.address(peer).ok_or_else(unknown)?, self.rights(purpose));
-        let options = Options { rights, connect_within: within, ..lock(&self.connect).clone() };
+        let unknown = || {
+            CallError::not_sent(
+                Cause::Other(ProbeError::NoRoute),
+                format!("no address is known for {peer:?}"),
+            )
+        };
+        let (address, rights) = (
+            self.address(peer).ok_or_else(unknown)?,
+            self.rights(purpose),
+        );
+        let options = Options {
+            rights,
+            connect_within: within,
+            ..lock(&self.connect).clone()
+        };
         let opened = Connection::open(&address, &options).await;
-        let open = opened.map_err(|error| CallError { may_have_arrived: false, ..error.into() })?;
+        let open = opened.map_err(|error| CallError {
+            may_have_arrived: false,
+            ..error.into()
+        })?;
         let greeting = pong(open.greeting(), &open);
-        Ok((TcpConnection { peer, purpose, open: Arc::new(Mutex::new(Some(Arc::new(open)))) }, greeting))
+        Ok((
+            TcpConnection {
+                peer,
+                purpose,
+                open: Arc::new(Mutex::new(Some(Arc::new(open)))),
+            },
+            greeting,
+        ))
     }
 
-    async fn call(&self, connection: &TcpConnection, request: Request, within: Duration) -> Result<Reply, CallError> {
+    async fn call(
+        &self,
+        connection: &TcpConnection,
+        request: Request,
+        within: Duration,
+    ) -> Result<Reply, CallError> {
         let closed = || CallError::not_sent(Cause::Closed, "the connection was closed".to_owned());
         let open = self.current(connection).ok_or_else(closed)?;
-        let exchange = Exchange { open, peer: connection.peer, directory: Arc::clone(&self.directory), within };
+        let exchange = Exchange {
+            open,
+            peer: connection.peer,
+            directory: Arc::clone(&self.directory),
+            within,
+        };
         // A failed ping leaves the connection open. The task that pings decides when to close it.
         if request == Request::Ping {
             return exchange.send(request).await;
@@ -116,30 +170,39 @@ impl Network for TcpNetwork {
         let slot = Arc::clone(&connection.open);
         let mut exchange = Box::pin(async move {
             let reply = exchange.send(request).await;
-            if reply
-                .as_ref()
-                .is_err_and(|error| !matches!(error.cause, Cause::Kafka(_) | Cause::Other(ProbeError::Unsupported)))
-            {
+            if reply.as_ref().is_err_and(|error| {
+                !matches!(
+                    error.cause,
+                    Cause::Kafka(_) | Cause::Other(ProbeError::Unsupported)
+                )
+            }) {
                 *lock(&slot) = None;
             }
             reply
         });
-        // The first poll puts the request into the queue of the connection. New tasks would do that in any order.
-        if let Poll::Ready(reply) = poll_fn(|context| Poll::Ready(exchange.as_mut().poll(context))).await {
+        // The first poll puts the request into the queue of the connection. New tasks would do that
+        // in any order.
+        if let Poll::Ready(reply) =
+            poll_fn(|context| Poll::Ready(exchange.as_mut().poll(context))).await
+        {
             return reply;
         }
-        // The task closes a connection that hangs, even if the caller does not need this reply any more.
+        // The task closes a connection that hangs, even if the caller does not need this reply any
+        // more.
         tokio::spawn(vital(exchange))
             .await
             .unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
     }
 
     fn is_open(&self, connection: &TcpConnection) -> bool {
-        self.current(connection).is_some_and(|open| open.closed_already().is_none())
+        self.current(connection)
+            .is_some_and(|open| open.closed_already().is_none())
     }
 
     async fn closed(&self, connection: &TcpConnection) -> Cause {
-        let Some(closed) = self.current(connection).map(|open| open.closed()) else { return Cause::Closed };
+        let Some(closed) = self.current(connection).map(|open| open.closed()) else {
+            return Cause::Closed;
+        };
         closed_because(closed.await.reason)
     }
 
@@ -158,7 +221,13 @@ impl Network for TcpNetwork {
     /// Waits while the queue is full.
     async fn report(&self, fact: Fact) {
         // The receiver is only closed while the probe is being dropped.
-        let _ = self.observations.send(Observation { at: clock::timestamp(), fact }).await;
+        let _ = self
+            .observations
+            .send(Observation {
+                at: clock::timestamp(),
+                fact,
+            })
+            .await;
     }
 
     fn leads(&self, term: Term) -> bool {
@@ -192,23 +261,36 @@ fn closed_because(reason: CloseReason) -> Cause {
 impl From<WireError> for CallError {
     fn from(error: WireError) -> Self {
         let cause = match &error {
-            WireError::Unreachable { why: Obstacle::Refused, .. } => Cause::ConnectionRefused,
-            WireError::Unreachable { why: Obstacle::NoAddress, .. } => Cause::Other(ProbeError::NoRoute),
+            WireError::Unreachable {
+                why: Obstacle::Refused,
+                ..
+            } => Cause::ConnectionRefused,
+            WireError::Unreachable {
+                why: Obstacle::NoAddress,
+                ..
+            } => Cause::Other(ProbeError::NoRoute),
             // `HostUnreachable` means that the broker's own host does not answer.
-            WireError::Unreachable { why: Obstacle::Network(kind), .. } if *kind != ErrorKind::HostUnreachable => {
-                Cause::Other(ProbeError::NoRoute)
-            }
+            WireError::Unreachable {
+                why: Obstacle::Network(kind),
+                ..
+            } if *kind != ErrorKind::HostUnreachable => Cause::Other(ProbeError::NoRoute),
             WireError::Unreachable { .. } => Cause::ConnectTimedOut,
             WireError::Unanswered { within, .. } => Cause::NoAnswer(*within),
             WireError::Closed { reason, .. } => closed_because(*reason),
             WireError::Denied { code, .. } | WireError::Refused { code, .. } => Cause::Kafka(*code),
             WireError::ConnectionCapped { .. } => Cause::Other(ProbeError::ConnectionLimit),
-            WireError::LoginFailed { error, .. } => Cause::Other(ProbeError::LoginFailed(error.failure)),
-            WireError::Unsupported { .. } | WireError::Unsendable { .. } | WireError::ReadOnly { .. } => {
-                Cause::Other(ProbeError::Unsupported)
+            WireError::LoginFailed { error, .. } => {
+                Cause::Other(ProbeError::LoginFailed(error.failure))
             }
+            WireError::Unsupported { .. }
+            | WireError::Unsendable { .. }
+            | WireError::ReadOnly { .. } => Cause::Other(ProbeError::Unsupported),
             WireError::Malformed { .. } => Cause::Other(ProbeError::Malformed),
         };
-        Self { cause, may_have_arrived: error.sent() == Sent::Maybe, message: error.to_string() }
+        Self {
+            cause,
+            may_have_arrived: error.sent() == Sent::Maybe,
+            message: error.to_string(),
+        }
     }
 }

@@ -6,18 +6,35 @@ use super::wire::{ClusterView, PartitionView, TopicView};
 use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
-/// The answers do not say which partitions are being reassigned. Without `cluster`, the topology has no brokers.
+/// The answers do not say which partitions are being reassigned. Without `cluster`, the topology
+/// has no brokers.
 pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> Topology {
     let mut topology = Topology::default();
     for topic in topics.into_iter().filter(|topic| topic.error.is_none()) {
         let id = TopicId(*topic.id.as_bytes());
-        topology.topics.insert(id, Topic { name: topic.name, internal: topic.internal, min_isr: None });
+        topology.topics.insert(
+            id,
+            Topic {
+                name: topic.name,
+                internal: topic.internal,
+                min_isr: None,
+            },
+        );
         for partition in topic.partitions {
-            topology.partitions.insert(PartitionId { topic: id, number: partition.index }, to_partition(partition));
+            topology.partitions.insert(
+                PartitionId {
+                    topic: id,
+                    number: partition.index,
+                },
+                to_partition(partition),
+            );
         }
     }
     if let Some(cluster) = cluster {
-        (topology.cluster, topology.brokers) = (ClusterId(cluster.cluster_id.clone()), registrations(cluster));
+        (topology.cluster, topology.brokers) = (
+            ClusterId(cluster.cluster_id.clone()),
+            registrations(cluster),
+        );
         topology.add_unlisted_brokers(cluster.includes_fenced);
     }
     topology
@@ -39,9 +56,17 @@ pub(super) fn registrations(cluster: &ClusterView) -> BTreeMap<BrokerId, Registr
     let registration = |fenced, rack: &Option<String>| Registration {
         rack: rack.clone().map(Rack),
         // Before Kafka 4.0, the list contains only unfenced brokers.
-        state: if fenced { BrokerState::Fenced } else { BrokerState::Active },
+        state: if fenced {
+            BrokerState::Fenced
+        } else {
+            BrokerState::Active
+        },
     };
-    cluster.nodes.iter().map(|node| (BrokerId(node.id), registration(node.fenced, &node.rack))).collect()
+    cluster
+        .nodes
+        .iter()
+        .map(|node| (BrokerId(node.id), registration(node.fenced, &node.rack)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -50,14 +75,23 @@ mod tests {
     use crate::adapters::kafka::wire::{Endpoint, RegisteredBroker};
     use uuid::Uuid;
 
-    /// Returns the state of each broker if a broker lists these brokers as registered, and a partition has the replicas
-    /// 1, 2 and 3.
+    /// Returns the state of each broker if a broker lists these brokers as registered, and a
+    /// partition has the replicas 1, 2 and 3.
     fn states(nodes: &[(i32, bool)], includes_fenced: bool) -> Vec<(i32, BrokerState)> {
         let endpoint = Endpoint::new("h", 1);
-        let node =
-            |&(id, fenced): &(i32, bool)| RegisteredBroker { id, endpoint: endpoint.clone(), rack: None, fenced };
+        let node = |&(id, fenced): &(i32, bool)| RegisteredBroker {
+            id,
+            endpoint: endpoint.clone(),
+            rack: None,
+            fenced,
+        };
         let nodes = nodes.iter().map(node).collect();
-        let cluster = ClusterView { cluster_id: "c".to_owned(), controller: None, nodes, includes_fenced };
+        let cluster = ClusterView {
+            cluster_id: "c".to_owned(),
+            controller: None,
+            nodes,
+            includes_fenced,
+        };
         let partition = PartitionView {
             index: 0,
             error: None,
@@ -76,17 +110,28 @@ mod tests {
             partitions: vec![partition],
         };
         let topology = to_model(Some(&cluster), vec![topic]);
-        topology.brokers.iter().map(|(id, registration)| (id.0, registration.state)).collect()
+        topology
+            .brokers
+            .iter()
+            .map(|(id, registration)| (id.0, registration.state))
+            .collect()
     }
 
     #[test]
     fn unlisted_broker_with_replicas_is_unregistered() {
-        let expected = [(1, BrokerState::Active), (2, BrokerState::Fenced), (3, BrokerState::Unregistered)];
+        let expected = [
+            (1, BrokerState::Active),
+            (2, BrokerState::Fenced),
+            (3, BrokerState::Unregistered),
+        ];
         assert_eq!(states(&[(1, false), (2, true)], true), expected);
     }
 
     #[test]
     fn missing_broker_in_incomplete_list_is_unknown() {
-        assert_eq!(states(&[(1, false), (2, false)], false)[2], (3, BrokerState::Unknown));
+        assert_eq!(
+            states(&[(1, false), (2, false)], false)[2],
+            (3, BrokerState::Unknown)
+        );
     }
 }

@@ -1,11 +1,13 @@
 //! The Kafka protocol: connections, typed requests and typed errors.
 //!
-//! A [`Connection`] belongs to one listener of one broker or controller. It does not route, retry or cache. The caller
-//! chooses the node, sets a time limit for each request, and learns from [`WireError`] what to do next.
+//! A [`Connection`] belongs to one listener of one broker or controller. It does not route, retry
+//! or cache. The caller chooses the node, sets a time limit for each request, and learns from
+//! [`WireError`] what to do next.
 //!
-//! Requests are encoded by the crate `kafka-protocol`, but answers are decoded here. The crate allocates memory for any
-//! array length in an answer, so an invalid length can abort the process. [`reader`] refuses arrays that are longer
-//! than the received bytes. A test compares these decoders with the crate's encoders.
+//! Requests are encoded by the crate `kafka-protocol`, but answers are decoded here. The crate
+//! allocates memory for any array length in an answer, so an invalid length can abort the process.
+//! [`reader`] refuses arrays that are longer than the received bytes. A test compares these
+//! decoders with the crate's encoders.
 
 mod acls;
 mod admin;
@@ -54,7 +56,9 @@ pub use moves::{Order, Reassigning, millis, topic_name};
 pub use offsets::{EndOffset, FoundRecord, LogPoint, ReplicaSide};
 pub use quorum::{Quorum, QuorumNode, QuorumReplica};
 pub use reader::Malformed;
-pub use security::{HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions};
+pub use security::{
+    HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
+};
 pub use tanist_core::kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
@@ -74,7 +78,10 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     pub fn new(topic: impl Into<String>, partition: i32) -> Self {
-        Self { topic: topic.into(), partition }
+        Self {
+            topic: topic.into(),
+            partition,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! The connection to the model's server. It sends each request once, follows no redirect and limits the size of responses.
+//! The connection to the model's server. It sends each request once, follows no redirect and limits
+//! the size of responses.
 //!
-//! async-openai's own transport retries three times, obeys any `Retry-After`, reads without limit and logs what it cannot
-//! read. Its own configuration reads environment variables.
+//! async-openai's own transport retries three times, obeys any `Retry-After`, reads without limit
+//! and logs what it cannot read. Its own configuration reads environment variables.
 
 use std::time::Duration;
 
@@ -52,7 +53,9 @@ pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, Mo
         bearer.set_sensitive(true);
         headers.insert(AUTHORIZATION, bearer);
     }
-    let http = http_client(&options.base_url).connect_timeout(CONNECT_TIMEOUT).no_proxy();
+    let http = http_client(&options.base_url)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .no_proxy();
     let http = http.build().map_err(ModelError::Client)?;
     let config = ServerConfig {
         base_url: options.base_url.trim_end_matches('/').to_owned(),
@@ -60,7 +63,9 @@ pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, Mo
         no_key: SecretString::default(),
     };
     let transport = ReqwestService::new(http.clone()).and_then(|response| async {
-        checked(response).await.map_err(|why| OpenAIError::Boxed(Box::new(CallError(why))))
+        checked(response)
+            .await
+            .map_err(|why| OpenAIError::Boxed(Box::new(CallError(why))))
     });
     Ok(Client::build(http, config).with_http_service(transport))
 }
@@ -73,7 +78,9 @@ struct CallError(NoReview);
 /// Returns the reason behind an error of async-openai.
 pub(super) fn reason(error: OpenAIError) -> NoReview {
     match error {
-        OpenAIError::Boxed(boxed) => boxed.downcast::<CallError>().map_or(NoReview::InvalidResponse, |failed| failed.0),
+        OpenAIError::Boxed(boxed) => boxed
+            .downcast::<CallError>()
+            .map_or(NoReview::InvalidResponse, |failed| failed.0),
         OpenAIError::Reqwest(_) | OpenAIError::StreamError(_) => NoReview::Unreachable,
         _ => NoReview::InvalidResponse,
     }
@@ -88,18 +95,25 @@ async fn checked(response: Response) -> Result<Response, NoReview> {
         status @ 400..=499 => return Err(NoReview::Refused { status }),
         status => return Err(NoReview::ServerFailed { status }),
     }
-    let is_stream =
-        response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+    let is_stream = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
     let body = Limited::new(Body::from(response), RESPONSE_BYTES_MAX);
     if is_stream {
         return Ok(http::Response::new(Body::wrap(body)).into());
     }
     let why = |error: tower::BoxError| {
-        if error.is::<LengthLimitError>() { NoReview::TooLarge } else { NoReview::Unreachable }
+        if error.is::<LengthLimitError>() {
+            NoReview::TooLarge
+        } else {
+            NoReview::Unreachable
+        }
     };
     let body = body.collect().await.map_err(why)?.to_bytes();
     // async-openai would log a body that it cannot read.
-    serde_json::from_slice::<serde::de::IgnoredAny>(&body).map_err(|_| NoReview::InvalidResponse)?;
+    serde_json::from_slice::<serde::de::IgnoredAny>(&body)
+        .map_err(|_| NoReview::InvalidResponse)?;
     Ok(http::Response::new(body).into())
 }
 

@@ -18,38 +18,66 @@ use tanist_model::review::{NoReview, ReviewAnswer};
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl LanguageModel {
-    /// Asks one question after the other. `tools` are those of the chat. `progress` learns how many questions are done, and how
-    /// many there are.
-    pub async fn take_exam(&self, tools: &Value, mut progress: impl FnMut(usize, usize) + Send) -> ExamResult {
+    /// Asks one question after the other. `tools` are those of the chat. `progress` learns how many
+    /// questions are done, and how many there are.
+    pub async fn take_exam(
+        &self,
+        tools: &Value,
+        mut progress: impl FnMut(usize, usize) + Send,
+    ) -> ExamResult {
         let (began, questions, mut result) = (clock::now(), questions(), ExamResult::default());
         for (done, question) in questions.iter().enumerate() {
             progress(done, questions.len() + 1);
             let review = self.review(&question.brief, ANSWER_TIMEOUT).await;
             match review.answer {
                 ReviewAnswer::NoReview(why) if !is_mistake_of_the_model(why) => {
-                    return ExamResult { ended_early: Some(why), ..result };
+                    return ExamResult {
+                        ended_early: Some(why),
+                        ..result
+                    };
                 }
                 _ => question.grade(&review, &mut result),
             }
         }
         progress(questions.len(), questions.len() + 1);
         result.calls_tools = self.calls_a_tool(tools).await;
-        result.total_ms = u64::try_from(clock::now().saturating_duration_since(began).as_millis()).unwrap_or(u64::MAX);
+        result.total_ms = u64::try_from(clock::now().saturating_duration_since(began).as_millis())
+            .unwrap_or(u64::MAX);
         result
     }
 
     async fn calls_a_tool(&self, tools: &Value) -> bool {
-        let (question, unread) = ([ChatMessage::Person(CHAT_QUESTION.to_owned())], watch::Sender::new(ModelTurn::Off));
-        let names = || tools.as_array().into_iter().flatten().filter_map(|tool| tool.pointer("/function/name"));
-        match timeout(ANSWER_TIMEOUT, self.write_message(&question, tools, &unread)).await {
-            Ok(Ok(ChatMessage::Calls(calls))) => calls.iter().all(|call| names().any(|name| *name == call.tool)),
+        let (question, unread) = (
+            [ChatMessage::Person(CHAT_QUESTION.to_owned())],
+            watch::Sender::new(ModelTurn::Off),
+        );
+        let names = || {
+            tools
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(|tool| tool.pointer("/function/name"))
+        };
+        match timeout(
+            ANSWER_TIMEOUT,
+            self.write_message(&question, tools, &unread),
+        )
+        .await
+        {
+            Ok(Ok(ChatMessage::Calls(calls))) => calls
+                .iter()
+                .all(|call| names().any(|name| *name == call.tool)),
             _ => false,
         }
     }
 }
 
-/// Returns `false` if the server or the settings are the reason. The other questions would then fail in the same way.
+/// Returns `false` if the server or the settings are the reason. The other questions would then
+/// fail in the same way.
 fn is_mistake_of_the_model(why: NoReview) -> bool {
     use NoReview::{Declined, Empty, Malformed, TooLarge, Truncated, UnknownRule, Unsupported};
-    matches!(why, TooLarge | Empty | Declined | Truncated | Malformed | Unsupported | UnknownRule)
+    matches!(
+        why,
+        TooLarge | Empty | Declined | Truncated | Malformed | Unsupported | UnknownRule
+    )
 }

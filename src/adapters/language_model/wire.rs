@@ -1,7 +1,7 @@
 //! Requests and responses of the Chat Completions API.
 //!
-//! async-openai's own types refuse whole responses because of details that Tanist does not need, such as the
-//! `finish_reason` "eos".
+//! async-openai's own types refuse whole responses because of details that Tanist does not need,
+//! such as the `finish_reason` "eos".
 
 use std::collections::BTreeMap;
 
@@ -31,28 +31,65 @@ pub(super) struct RequestFormat {
     schema: bool,
 }
 
-/// In the order in which Tanist tries them. OpenAI's reasoning models refuse a temperature, and older servers know only
-/// `max_tokens`.
+/// In the order in which Tanist tries them. OpenAI's reasoning models refuse a temperature, and
+/// older servers know only `max_tokens`.
 pub(super) const FORMATS: [RequestFormat; 4] = [
-    RequestFormat { limit: "max_completion_tokens", temperature: true, schema: true },
-    RequestFormat { limit: "max_completion_tokens", temperature: false, schema: true },
-    RequestFormat { limit: "max_tokens", temperature: true, schema: true },
-    RequestFormat { limit: "max_tokens", temperature: true, schema: false },
+    RequestFormat {
+        limit: "max_completion_tokens",
+        temperature: true,
+        schema: true,
+    },
+    RequestFormat {
+        limit: "max_completion_tokens",
+        temperature: false,
+        schema: true,
+    },
+    RequestFormat {
+        limit: "max_tokens",
+        temperature: true,
+        schema: true,
+    },
+    RequestFormat {
+        limit: "max_tokens",
+        temperature: true,
+        schema: false,
+    },
 ];
 
-pub(super) fn review_request(options: &ModelOptions, brief: &ReviewBrief, format: RequestFormat) -> Value {
+pub(super) fn review_request(
+    options: &ModelOptions,
+    brief: &ReviewBrief,
+    format: RequestFormat,
+) -> Value {
     let messages = json!([{ "role": "system", "content": system_message(brief) }, { "role": "user", "content": user_message(brief) }]);
     let schema = json!({ "name": "review", "schema": reply_schema(brief), "strict": true });
-    let tokens_min = if brief.rule_check.is_some() { RULE_CHECK_TOKENS } else { 0 };
+    let tokens_min = if brief.rule_check.is_some() {
+        RULE_CHECK_TOKENS
+    } else {
+        0
+    };
     let fields = [
         Some(("model", json!(options.model))),
         Some(("messages", messages)),
-        Some((format.limit, json!(options.answer_tokens_max.max(tokens_min)))),
+        Some((
+            format.limit,
+            json!(options.answer_tokens_max.max(tokens_min)),
+        )),
         // The same question should get the same answer.
         format.temperature.then(|| ("temperature", json!(0))),
-        format.schema.then(|| ("response_format", json!({ "type": "json_schema", "json_schema": schema }))),
+        format.schema.then(|| {
+            (
+                "response_format",
+                json!({ "type": "json_schema", "json_schema": schema }),
+            )
+        }),
     ];
-    fields.into_iter().flatten().map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>().into()
+    fields
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect::<Map<_, _>>()
+        .into()
 }
 
 /// Returns the request for the next message of a conversation, which the server streams.
@@ -72,10 +109,14 @@ pub(super) fn chat_request(
         ChatMessage::Calls(calls) => {
             json!({ "role": "assistant", "content": null, "tool_calls": calls.iter().map(call).collect::<Vec<_>>() })
         }
-        ChatMessage::Result { call, text } => json!({ "role": "tool", "tool_call_id": call, "content": text }),
+        ChatMessage::Result { call, text } => {
+            json!({ "role": "tool", "tool_call_id": call, "content": text })
+        }
     };
     let system = json!({ "role": "system", "content": CHAT_PROMPT });
-    let messages: Vec<Value> = std::iter::once(system).chain(messages.iter().map(message)).collect();
+    let messages: Vec<Value> = std::iter::once(system)
+        .chain(messages.iter().map(message))
+        .collect();
     let tokens_max = options.answer_tokens_max.max(CHAT_TOKENS_MAX);
     json!({ "model": options.model, "messages": messages, format.limit: tokens_max, "tools": tools, "stream": true })
 }
@@ -91,20 +132,33 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// Adds a whole response, or the next part of a streamed one. Missing and unexpected fields are no errors.
+    /// Adds a whole response, or the next part of a streamed one. Missing and unexpected fields are
+    /// no errors.
     pub(super) fn add(&mut self, response: &Value) {
         let Some(choices) = response.get("choices") else {
             self.problem = Some(NoReview::InvalidResponse);
             return;
         };
-        let Some(message) = choices.pointer("/0/delta").or_else(|| choices.pointer("/0/message")) else { return };
+        let Some(message) = choices
+            .pointer("/0/delta")
+            .or_else(|| choices.pointer("/0/message"))
+        else {
+            return;
+        };
         self.text.push_str(&text_at(message, "/content"));
-        for (place, part) in (0..).zip(message.get("tool_calls").and_then(Value::as_array).into_iter().flatten()) {
+        for (place, part) in (0..).zip(
+            message
+                .get("tool_calls")
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten(),
+        ) {
             let place = part.get("index").and_then(Value::as_u64).unwrap_or(place);
             let call = self.calls.entry(place).or_default();
             call.id.push_str(&text_at(part, "/id"));
             call.tool.push_str(&text_at(part, "/function/name"));
-            call.arguments.push_str(&text_at(part, "/function/arguments"));
+            call.arguments
+                .push_str(&text_at(part, "/function/arguments"));
         }
         if !text_at(message, "/refusal").is_empty() {
             self.problem = Some(NoReview::Declined);

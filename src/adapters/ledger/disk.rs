@@ -38,10 +38,12 @@ impl Disk {
     pub(super) fn start(store: RaftStore) -> std::io::Result<Self> {
         let (requests, request_receiver) = mpsc::unbounded_channel();
         let (result_sender, results) = mpsc::unbounded_channel();
-        std::thread::Builder::new().name("raft-disk".to_owned()).spawn(move || {
-            let _guard = EndOnPanic;
-            run(store, request_receiver, &result_sender);
-        })?;
+        std::thread::Builder::new()
+            .name("raft-disk".to_owned())
+            .spawn(move || {
+                let _guard = EndOnPanic;
+                run(store, request_receiver, &result_sender);
+            })?;
         Ok(Self { requests, results })
     }
 
@@ -78,28 +80,36 @@ fn run(
                     DiskResult::Persisted(persist.token, persist.must_sync.then_some(took))
                 })
             }
-            DiskRequest::Note(name, bytes) => store.put_note(&name, &bytes).map(|()| DiskResult::Noted),
+            DiskRequest::Note(name, bytes) => {
+                store.put_note(&name, &bytes).map(|()| DiskResult::Noted)
+            }
             DiskRequest::ReadCheckpoint(reply) => {
                 match super::read_checkpoint(&store) {
                     // The receiver may have stopped waiting.
                     Ok(checkpoint) => drop(reply.send(checkpoint)),
-                    Err(error) => tracing::error!(%error, "cannot read the checkpoint of the audit log"),
+                    Err(error) => {
+                        tracing::error!(%error, "cannot read the checkpoint of the audit log")
+                    }
                 }
                 continue;
             }
-            DiskRequest::Checkpoint(checkpoint) => {
-                write_checkpoint(&mut store, checkpoint).map(|()| DiskResult::Checkpointed(checkpoint))
-            }
+            DiskRequest::Checkpoint(checkpoint) => write_checkpoint(&mut store, checkpoint)
+                .map(|()| DiskResult::Checkpointed(checkpoint)),
         };
         let failed = result.is_err();
-        if results.send(result.unwrap_or_else(DiskResult::Failed)).is_err() || failed {
+        if results
+            .send(result.unwrap_or_else(DiskResult::Failed))
+            .is_err()
+            || failed
+        {
             return;
         }
     }
 }
 
 fn write_checkpoint(store: &mut RaftStore, checkpoint: Checkpoint) -> Result<(), StoreError> {
-    // This cannot fail, because a checkpoint contains only plain data. The next start would refuse an empty note.
+    // This cannot fail, because a checkpoint contains only plain data. The next start would refuse
+    // an empty note.
     let bytes = serde_json::to_vec(&checkpoint).unwrap_or_default();
     store.put_note(CHECKPOINT_NOTE, &bytes)
 }

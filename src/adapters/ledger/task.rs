@@ -97,10 +97,16 @@ impl LedgerTask {
             return;
         }
         if let Some(change) = next_change(&status.members, &self.configured_members) {
-            tracing::warn!(?change, "changing the members of the trio to those in the settings");
+            tracing::warn!(
+                ?change,
+                "changing the members of the trio to those in the settings"
+            );
             self.last_token = self.last_token.wrapping_add(1);
             self.pending_change_token = Some(self.last_token);
-            self.step(Input::ChangeMembers { token: self.last_token, change });
+            self.step(Input::ChangeMembers {
+                token: self.last_token,
+                change,
+            });
         }
     }
 
@@ -121,15 +127,27 @@ impl LedgerTask {
                 Err(error) => tracing::error!(%error, "cannot encode a message to {to}"),
             },
             LedgerCommand::SaveSnapshot { index, state } => {
-                self.step(Input::SnapshotTaken { index, state: Bytes::from(state) });
+                self.step(Input::SnapshotTaken {
+                    index,
+                    state: Bytes::from(state),
+                });
             }
             LedgerCommand::Checkpoint(checkpoint) => self.disk.checkpoint(checkpoint),
             LedgerCommand::ReadCheckpoint(reply) => self.disk.read_checkpoint(reply),
             LedgerCommand::SendFrame(to, frame) => self.send(to, frame),
             LedgerCommand::Status(reply) => {
-                let (peer, links) =
-                    (self.peer.status(), self.links.as_ref().map(PeerLinks::status).unwrap_or_default());
-                drop(reply.send(LedgerStatus { peer, links, refusals: self.refusals.clone() }));
+                let (peer, links) = (
+                    self.peer.status(),
+                    self.links
+                        .as_ref()
+                        .map(PeerLinks::status)
+                        .unwrap_or_default(),
+                );
+                drop(reply.send(LedgerStatus {
+                    peer,
+                    links,
+                    refusals: self.refusals.clone(),
+                }));
             }
             LedgerCommand::TransferLeadership(to) => self.step(Input::TransferLeadership { to }),
         }
@@ -143,7 +161,9 @@ impl LedgerTask {
                 }
                 self.step(Input::Persisted(token));
             }
-            DiskResult::Checkpointed(checkpoint) => self.step(Input::Compact { up_to: checkpoint.raft_index }),
+            DiskResult::Checkpointed(checkpoint) => self.step(Input::Compact {
+                up_to: checkpoint.raft_index,
+            }),
             DiskResult::Noted => {}
             DiskResult::Failed(error) => self.fail(format!("cannot write the Raft log: {error}")),
         }
@@ -154,11 +174,15 @@ impl LedgerTask {
         self.emit(LedgerEvent::Faulted(reason));
     }
 
-    /// Sends a frame. Remembers an unreachable receiver of a Raft message, because the peer must not be called while
-    /// its outputs are carried out.
+    /// Sends a frame. Remembers an unreachable receiver of a Raft message, because the peer must
+    /// not be called while its outputs are carried out.
     fn send(&mut self, to: NodeId, frame: PeerFrame) {
         let is_raft = matches!(frame, PeerFrame::Raft(_));
-        match self.links.as_ref().map_or(SendOutcome::NotConnected, |links| links.send(to, frame)) {
+        match self
+            .links
+            .as_ref()
+            .map_or(SendOutcome::NotConnected, |links| links.send(to, frame))
+        {
             SendOutcome::Queued | SendOutcome::QueuedDroppingOlder => {}
             SendOutcome::NotConnected | SendOutcome::TooLarge => {
                 if is_raft {
@@ -179,7 +203,9 @@ impl LedgerTask {
                 tracing::debug!(%why, "not connected to {node}");
                 self.step(Input::PeerUnreachable(node));
             }
-            LinkEvent::FirstContact { node, store_id } => self.disk.put_note(store_id_note(node), store_id.to_vec()),
+            LinkEvent::FirstContact { node, store_id } => {
+                self.disk.put_note(store_id_note(node), store_id.to_vec())
+            }
             LinkEvent::Refused { node, refusal } => {
                 tracing::warn!("{refusal}");
                 if let Some(node) = node {
@@ -212,7 +238,10 @@ impl LedgerTask {
                 Output::Persist(persist) => self.disk.persist(persist),
                 Output::Committed(committed) => {
                     for record in committed.records {
-                        self.emit(LedgerEvent::Committed { index: record.index, entry: record.bytes.to_vec() });
+                        self.emit(LedgerEvent::Committed {
+                            index: record.index,
+                            entry: record.bytes.to_vec(),
+                        });
                     }
                 }
                 Output::Proposed { .. } => {}
@@ -222,20 +251,33 @@ impl LedgerTask {
                     tracing::warn!(?why, "Raft dropped a proposal");
                     self.emit(LedgerEvent::ProposalDropped);
                 }
-                Output::LeadershipChanged(leadership) => {
-                    self.emit(LedgerEvent::Role(leadership.to_node_role(self.peer.status().id)))
-                }
+                Output::LeadershipChanged(leadership) => self.emit(LedgerEvent::Role(
+                    leadership.to_node_role(self.peer.status().id),
+                )),
                 Output::InstallSnapshot { index, state } => {
                     if !state.is_empty() {
-                        self.emit(LedgerEvent::InstallSnapshot { index, state: state.to_vec() });
+                        self.emit(LedgerEvent::InstallSnapshot {
+                            index,
+                            state: state.to_vec(),
+                        });
                     }
                 }
-                Output::NeedSnapshot { applied } => self.emit(LedgerEvent::SnapshotWanted { index: applied }),
-                Output::SnapshotTooLarge { bytes, bytes_max } => {
-                    tracing::error!(bytes, bytes_max, "the state is too large for a snapshot; the Raft log grows");
+                Output::NeedSnapshot { applied } => {
+                    self.emit(LedgerEvent::SnapshotWanted { index: applied })
                 }
-                Output::MembersChanged(members) => tracing::info!(?members, "the members of the trio are now"),
-                Output::Rejected { from, why } => tracing::warn!(?why, "refused a Raft message from {from}"),
+                Output::SnapshotTooLarge { bytes, bytes_max } => {
+                    tracing::error!(
+                        bytes,
+                        bytes_max,
+                        "the state is too large for a snapshot; the Raft log grows"
+                    );
+                }
+                Output::MembersChanged(members) => {
+                    tracing::info!(?members, "the members of the trio are now")
+                }
+                Output::Rejected { from, why } => {
+                    tracing::warn!(?why, "refused a Raft message from {from}")
+                }
                 Output::Faulted(fault) => self.fail(fault.to_string()),
             }
         }

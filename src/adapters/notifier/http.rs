@@ -4,12 +4,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::adapters::http_client::{http_client, read_body, root_cause};
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::header::{
+    AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER,
+};
 use reqwest::{Certificate, Client, Method, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value as Json;
 
-/// How long a receiver may take to answer. After that, it is unknown whether the message arrived, and it is sent again.
+/// How long a receiver may take to answer. After that, it is unknown whether the message arrived,
+/// and it is sent again.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 const SECRET_BYTES_MAX: u64 = 8 * 1024;
@@ -28,17 +31,23 @@ pub enum DeliveryError {
         source: std::io::Error,
     },
     #[error("{} {problem}", path.display())]
-    Secret { path: PathBuf, problem: &'static str },
+    Secret {
+        path: PathBuf,
+        problem: &'static str,
+    },
     #[error(
-        "the address is not an https:// URL (http:// is only allowed on this machine, and for an Alertmanager without \
-         alerts.alertmanager.authorization_file)"
+        "the address is not an https:// URL (http:// is only allowed on this machine, and for an \
+         Alertmanager without alerts.alertmanager.authorization_file)"
     )]
     Url,
-    #[error("cannot use certificates: install the package ca-certificates, and check alerts.tls.ca")]
+    #[error(
+        "cannot use certificates: install the package ca-certificates, and check alerts.tls.ca"
+    )]
     Certificates(#[source] reqwest::Error),
     #[error(
-        "cannot reach {host} ({why}): check the name and the firewall. If this machine needs a proxy, set HTTPS_PROXY for \
-         Tanist. If the certificate is from your own authority, set alerts.tls.ca"
+        "cannot reach {host} ({why}): check the name and the firewall. If this machine needs a \
+         proxy, set HTTPS_PROXY for Tanist. If the certificate is from your own authority, set \
+         alerts.tls.ca"
     )]
     Unreachable { host: String, why: String },
     #[error("{host} has not answered within {} s, so the message may have arrived", REQUEST_TIMEOUT.as_secs())]
@@ -46,10 +55,17 @@ pub enum DeliveryError {
     #[error("{host} redirects to another address: use the final address in the settings")]
     Redirected { host: String },
     #[error("{host} limits the number of messages; Tanist tries again later")]
-    RateLimited { host: String, retry_after: Option<Duration> },
+    RateLimited {
+        host: String,
+        retry_after: Option<Duration>,
+    },
     /// Sending the same message again will not help.
     #[error("{host} refuses the message ({answer}): {advice}")]
-    Refused { host: String, answer: String, advice: &'static str },
+    Refused {
+        host: String,
+        answer: String,
+        advice: &'static str,
+    },
     #[error("{host} does not work now ({answer}); Tanist tries again later")]
     Failed { host: String, answer: String },
 }
@@ -74,31 +90,51 @@ impl<'a> Request<'a> {
     pub(super) fn json(url: &'a str, body: &Json, advice: &'static str) -> Self {
         let (method, body) = (Method::POST, body.to_string().into_bytes());
         let (authorization, headers, content_type) = (None, Vec::new(), "application/json");
-        Self { url, method, authorization, headers, content_type, body, is_secret: true, advice }
+        Self {
+            url,
+            method,
+            authorization,
+            headers,
+            content_type,
+            body,
+            is_secret: true,
+            advice,
+        }
     }
 }
 
 /// Sends a request once, and returns the answer.
 ///
-/// Each request has a client of its own, so that new certificates are used without a restart. There are only a few
-/// messages a minute.
+/// Each request has a client of its own, so that new certificates are used without a restart. There
+/// are only a few messages a minute.
 pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<String, DeliveryError> {
     let (url, client) = connect(request.url, request.is_secret, ca).await?;
     let host = host_of(&url);
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(request.content_type));
     for (name, value) in &request.headers {
-        headers.insert(name, HeaderValue::from_str(value).map_err(|_| DeliveryError::Url)?);
+        headers.insert(
+            name,
+            HeaderValue::from_str(value).map_err(|_| DeliveryError::Url)?,
+        );
     }
     if let Some(value) = request.authorization {
-        let mut value = HeaderValue::from_str(value.expose_secret()).map_err(|_| DeliveryError::Url)?;
+        let mut value =
+            HeaderValue::from_str(value.expose_secret()).map_err(|_| DeliveryError::Url)?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
-    let sent = client.request(request.method, url).headers(headers).body(request.body).send().await;
+    let sent = client
+        .request(request.method, url)
+        .headers(headers)
+        .body(request.body)
+        .send()
+        .await;
     let response = sent.map_err(|error| transport_error(&host, error))?;
     let (status, retry_after) = (response.status(), retry_after(response.headers()));
-    let answer = read_body(response, ANSWER_BYTES_MAX).await.map_err(|error| transport_error(&host, error))?;
+    let answer = read_body(response, ANSWER_BYTES_MAX)
+        .await
+        .map_err(|error| transport_error(&host, error))?;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     if status.is_success() {
         return Ok(answer);
@@ -108,11 +144,19 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
         300..=399 => DeliveryError::Redirected { host },
         429 => DeliveryError::RateLimited { host, retry_after },
         408 | 500.. => DeliveryError::Failed { host, answer },
-        _ => DeliveryError::Refused { host, answer, advice: request.advice },
+        _ => DeliveryError::Refused {
+            host,
+            answer,
+            advice: request.advice,
+        },
     })
 }
 
-async fn connect(url: &str, is_secret: bool, ca: Option<&Path>) -> Result<(Url, Client), DeliveryError> {
+async fn connect(
+    url: &str,
+    is_secret: bool,
+    ca: Option<&Path>,
+) -> Result<(Url, Client), DeliveryError> {
     let url = Url::parse(url).map_err(|_| DeliveryError::Url)?;
     let builder = http_client(url.as_str()).timeout(REQUEST_TIMEOUT);
     let builder = match url.scheme() {
@@ -127,37 +171,57 @@ async fn connect(url: &str, is_secret: bool, ca: Option<&Path>) -> Result<(Url, 
 }
 
 async fn certificates(path: &Path) -> Result<Vec<Certificate>, DeliveryError> {
-    let source = |source| DeliveryError::File { path: path.to_owned(), source };
+    let source = |source| DeliveryError::File {
+        path: path.to_owned(),
+        source,
+    };
     let text = tokio::fs::read(path).await.map_err(source)?;
     let problem = "contains no certificate in PEM format";
-    let found = Certificate::from_pem_bundle(&text).ok().filter(|certificates| !certificates.is_empty());
-    found.ok_or_else(|| DeliveryError::Secret { path: path.to_owned(), problem })
+    let found = Certificate::from_pem_bundle(&text)
+        .ok()
+        .filter(|certificates| !certificates.is_empty());
+    found.ok_or_else(|| DeliveryError::Secret {
+        path: path.to_owned(),
+        problem,
+    })
 }
 
-/// Reads a secret from its file, without white space around it. It is read for each message, so that a new one needs no
-/// restart.
+/// Reads a secret from its file, without white space around it. It is read for each message, so
+/// that a new one needs no restart.
 pub(super) async fn read_secret(path: &Path) -> Result<SecretString, DeliveryError> {
-    let file = |source| DeliveryError::File { path: path.to_owned(), source };
-    let bad = |problem| DeliveryError::Secret { path: path.to_owned(), problem };
+    let file = |source| DeliveryError::File {
+        path: path.to_owned(),
+        source,
+    };
+    let bad = |problem| DeliveryError::Secret {
+        path: path.to_owned(),
+        problem,
+    };
     if SECRET_BYTES_MAX < tokio::fs::metadata(path).await.map_err(file)?.len() {
         return Err(bad("is too large to be a secret: check the path"));
     }
     let text = tokio::fs::read_to_string(path).await.map_err(file)?;
     match text.trim() {
         "" => Err(bad("is empty: write the secret into it")),
-        text if text.contains(char::is_control) => Err(bad("must contain only the secret, in one line")),
+        text if text.contains(char::is_control) => {
+            Err(bad("must contain only the secret, in one line"))
+        }
         text => Ok(SecretString::from(text.to_owned())),
     }
 }
 
 fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+    host == "localhost"
+        || host
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 fn host_of(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
-    url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+    url.port()
+        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
 fn transport_error(host: &str, error: reqwest::Error) -> DeliveryError {
@@ -165,19 +229,38 @@ fn transport_error(host: &str, error: reqwest::Error) -> DeliveryError {
     if error.is_timeout() && !error.is_connect() {
         return DeliveryError::Unanswered { host };
     }
-    let why = if error.is_timeout() { "no connection in time".to_owned() } else { root_cause(&error) };
-    DeliveryError::Unreachable { host, why: shorten(&why, QUOTED_CHARS_MAX) }
+    let why = if error.is_timeout() {
+        "no connection in time".to_owned()
+    } else {
+        root_cause(&error)
+    };
+    DeliveryError::Unreachable {
+        host,
+        why: shorten(&why, QUOTED_CHARS_MAX),
+    }
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
+    let seconds = headers
+        .get(RETRY_AFTER)?
+        .to_str()
+        .ok()?
+        .trim()
+        .parse()
+        .ok()?;
     Some(Duration::from_secs(seconds))
 }
 
-/// Returns the beginning of an answer without the parts of the URL that may be secret, in case the server repeats them.
+/// Returns the beginning of an answer without the parts of the URL that may be secret, in case the
+/// server repeats them.
 fn quote(answer: &str, url: &str) -> String {
-    let secrets = url.split(['/', '?', '&', '=']).skip(3).filter(|part| 8 <= part.len());
-    let answer = secrets.fold(answer.to_owned(), |text, secret| text.replace(secret, "..."));
+    let secrets = url
+        .split(['/', '?', '&', '='])
+        .skip(3)
+        .filter(|part| 8 <= part.len());
+    let answer = secrets.fold(answer.to_owned(), |text, secret| {
+        text.replace(secret, "...")
+    });
     let words = answer.split(|letter: char| letter.is_whitespace() || letter.is_control());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     shorten(&words.join(" "), QUOTED_CHARS_MAX)
@@ -188,7 +271,10 @@ pub(super) fn shorten(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
     }
-    text.chars().take(chars_max.saturating_sub(3)).chain("...".chars()).collect()
+    text.chars()
+        .take(chars_max.saturating_sub(3))
+        .chain("...".chars())
+        .collect()
 }
 
 #[cfg(test)]
@@ -206,12 +292,29 @@ mod tests {
     #[tokio::test]
     async fn secrets_need_https_except_on_this_machine() {
         crate::adapters::http_client::install_ring();
-        for url in ["http://alerts.example/", "http://10.0.0.7:9093", "ftp://127.0.0.1/", "alerts"] {
-            assert!(matches!(connect(url, true, None).await, Err(DeliveryError::Url)), "{url}");
+        for url in [
+            "http://alerts.example/",
+            "http://10.0.0.7:9093",
+            "ftp://127.0.0.1/",
+            "alerts",
+        ] {
+            assert!(
+                matches!(connect(url, true, None).await, Err(DeliveryError::Url)),
+                "{url}"
+            );
         }
-        for url in ["http://127.0.0.1:9093/", "http://[::1]:9093", "http://localhost", "https://alerts.example/"] {
+        for url in [
+            "http://127.0.0.1:9093/",
+            "http://[::1]:9093",
+            "http://localhost",
+            "https://alerts.example/",
+        ] {
             assert!(connect(url, true, None).await.is_ok(), "{url}");
         }
-        assert!(connect("http://alertmanager:9093", false, None).await.is_ok());
+        assert!(
+            connect("http://alertmanager:9093", false, None)
+                .await
+                .is_ok()
+        );
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::sent_alert::{Delivery, SentAlert, SentAlerts};
 
-/// How long an alert is remembered after its end, if all receivers know that it has ended. The other nodes learn it in
-/// this time.
+/// How long an alert is remembered after its end, if all receivers know that it has ended. The
+/// other nodes learn it in this time.
 const REMEMBER_ENDED: Duration = Duration::from_secs(3600);
 
 /// How long Tanist tries to report an alert that has ended.
@@ -39,12 +39,19 @@ pub(super) enum Updates {
     HigherLevel,
 }
 
-/// Notes the complete list of active alerts. Returns the keys of those that are missing in it but have not ended.
+/// Notes the complete list of active alerts. Returns the keys of those that are missing in it but
+/// have not ended.
 pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> BTreeSet<String> {
     for new in active {
         let Some(alert) = alerts.get_mut(&new.key) else {
             let (notification, deliveries) = (new.clone(), BTreeMap::new());
-            let alert = SentAlert { notification, version: 1, began_with: 1, ended_wall_ms: None, deliveries };
+            let alert = SentAlert {
+                notification,
+                version: 1,
+                began_with: 1,
+                ended_wall_ms: None,
+                deliveries,
+            };
             alerts.insert(new.key.clone(), alert);
             continue;
         };
@@ -56,15 +63,22 @@ pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> B
         }
         // Another node may have noticed the same alert a little later.
         let since_wall_ms = alert.notification.since_wall_ms.min(new.since_wall_ms);
-        let new = Notification { since_wall_ms, ..new.clone() };
+        let new = Notification {
+            since_wall_ms,
+            ..new.clone()
+        };
         if alert.notification != new {
             alert.version = alert.version.saturating_add(1);
             alert.notification = new;
         }
     }
     let is_missing = |key: &String| !active.iter().any(|notification| notification.key == *key);
-    let open = alerts.iter().filter(|(_, alert)| alert.ended_wall_ms.is_none());
-    open.map(|(key, _)| key.clone()).filter(is_missing).collect()
+    let open = alerts
+        .iter()
+        .filter(|(_, alert)| alert.ended_wall_ms.is_none());
+    open.map(|(key, _)| key.clone())
+        .filter(is_missing)
+        .collect()
 }
 
 /// Notes that an alert has ended.
@@ -104,16 +118,25 @@ pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
 /// Forgets alerts that ended long ago.
 pub(super) fn forget_old(alerts: &mut SentAlerts, receivers: &[Wishes], now_wall_ms: u64) {
     alerts.retain(|_, alert| {
-        let Some(ended) = alert.ended_wall_ms else { return true };
-        let is_due = receivers.iter().any(|wishes| due_change(alert, wishes).is_some());
-        let keep = if is_due { GIVE_UP_AFTER } else { REMEMBER_ENDED };
+        let Some(ended) = alert.ended_wall_ms else {
+            return true;
+        };
+        let is_due = receivers
+            .iter()
+            .any(|wishes| due_change(alert, wishes).is_some());
+        let keep = if is_due {
+            GIVE_UP_AFTER
+        } else {
+            REMEMBER_ENDED
+        };
         Duration::from_millis(now_wall_ms.saturating_sub(ended)) < keep
     });
 }
 
 /// Returns what a receiver has to learn next about an alert, if anything.
 ///
-/// If the receiver was down, it learns only the newest state, but always that the alert began and that it ended.
+/// If the receiver was down, it learns only the newest state, but always that the alert began and
+/// that it ended.
 pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<AlertUpdate> {
     let nothing = Delivery::default();
     let known = alert.deliveries.get(&wishes.receiver).unwrap_or(&nothing);
@@ -123,9 +146,13 @@ pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<AlertUpda
     match known.open_as {
         Some(_) if has_ended || !is_wanted => Some(AlertUpdate::Closed),
         Some(told) if told < level => Some(AlertUpdate::Updated),
-        Some(_) if wishes.updates == Updates::All && known.version < alert.version => Some(AlertUpdate::Updated),
+        Some(_) if wishes.updates == Updates::All && known.version < alert.version => {
+            Some(AlertUpdate::Updated)
+        }
         Some(_) => None,
-        None if is_wanted && (!has_ended || known.version < alert.began_with) => Some(AlertUpdate::Opened),
+        None if is_wanted && (!has_ended || known.version < alert.began_with) => {
+            Some(AlertUpdate::Opened)
+        }
         None => None,
     }
 }
@@ -163,10 +190,14 @@ mod tests {
 
     /// Plays a list of events for one alert, and returns the messages that the receiver gets.
     ///
-    /// A level (`page`, `ticket`) makes the alert active with this level. `text` changes its text, and `end` ends it.
-    /// While the receiver is `down`, it gets nothing until it is `up`.
+    /// A level (`page`, `ticket`) makes the alert active with this level. `text` changes its text,
+    /// and `end` ends it. While the receiver is `down`, it gets nothing until it is `up`.
     fn messages(events: &str, level_min: AlertLevel, updates: Updates) -> String {
-        let wishes = Wishes { receiver: RECEIVER.to_owned(), level_min, updates };
+        let wishes = Wishes {
+            receiver: RECEIVER.to_owned(),
+            level_min,
+            updates,
+        };
         let mut alerts = SentAlerts::new();
         let mut current = notification("inc-4", AlertLevel::Ticket, "b1 is down");
         let (mut received, mut is_up) = (Vec::new(), true);
@@ -186,11 +217,19 @@ mod tests {
             if ["page", "ticket", "text"].contains(&event) {
                 assert!(note_active(&mut alerts, std::slice::from_ref(&current)).is_empty());
             }
-            let Some(alert) = alerts.get_mut("inc-4") else { continue };
+            let Some(alert) = alerts.get_mut("inc-4") else {
+                continue;
+            };
             while is_up && let Some(change) = due_change(alert, &wishes) {
                 received.push(format!("{change:?}"));
                 let sent = alert.clone();
-                note_delivery(alert.deliveries.entry(RECEIVER.to_owned()).or_default(), &sent, change, None, 7);
+                note_delivery(
+                    alert.deliveries.entry(RECEIVER.to_owned()).or_default(),
+                    &sent,
+                    change,
+                    None,
+                    7,
+                );
             }
         }
         received.join(" ")
@@ -199,32 +238,50 @@ mod tests {
     #[test]
     fn receiver_learns_beginning_changes_and_end() {
         let all = |events| messages(events, AlertLevel::Information, Updates::All);
-        assert_eq!(all("ticket ticket text page end"), "Opened Updated Updated Closed");
+        assert_eq!(
+            all("ticket ticket text page end"),
+            "Opened Updated Updated Closed"
+        );
         assert_eq!(all("ticket end ticket end"), "Opened Closed Opened Closed");
         let few = |events| messages(events, AlertLevel::Information, Updates::HigherLevel);
-        assert_eq!(few("ticket text page text ticket end"), "Opened Updated Closed");
+        assert_eq!(
+            few("ticket text page text ticket end"),
+            "Opened Updated Closed"
+        );
     }
 
     #[test]
     fn first_and_last_message_arrive_after_an_outage() {
         let all = |events| messages(events, AlertLevel::Information, Updates::All);
         assert_eq!(all("down ticket text text page end up"), "Opened Closed");
-        assert_eq!(all("ticket down text page text up end"), "Opened Updated Closed");
+        assert_eq!(
+            all("ticket down text page text up end"),
+            "Opened Updated Closed"
+        );
         assert_eq!(all("ticket down text end ticket up"), "Opened Updated");
-        assert_eq!(all("ticket end down ticket end up"), "Opened Closed Opened Closed");
+        assert_eq!(
+            all("ticket end down ticket end up"),
+            "Opened Closed Opened Closed"
+        );
     }
 
     #[test]
     fn alert_below_the_minimum_level_is_not_sent() {
         let pages = |events| messages(events, AlertLevel::Page, Updates::All);
         assert_eq!(pages("ticket text end"), "");
-        assert_eq!(pages("ticket page ticket page end"), "Opened Closed Opened Closed");
+        assert_eq!(
+            pages("ticket page ticket page end"),
+            "Opened Closed Opened Closed"
+        );
     }
 
     #[test]
     fn merged_copies_contain_the_newest_state_of_each_receiver() {
         let mut first = SentAlerts::new();
-        note_active(&mut first, &[notification("inc-4", AlertLevel::Page, "b1 is down")]);
+        note_active(
+            &mut first,
+            &[notification("inc-4", AlertLevel::Page, "b1 is down")],
+        );
         let mut second = first.clone();
         // One node has told the chat, while the other one has taken over with a new text.
         let alert = first.get_mut("inc-4").unwrap();
@@ -232,31 +289,50 @@ mod tests {
         let delivery = alert.deliveries.entry(RECEIVER.to_owned()).or_default();
         note_delivery(delivery, &sent, AlertUpdate::Opened, None, 7);
         delivery.revision = 2;
-        note_active(&mut second, &[notification("inc-4", AlertLevel::Page, "b1 crashed")]);
+        note_active(
+            &mut second,
+            &[notification("inc-4", AlertLevel::Page, "b1 crashed")],
+        );
         assert!(merge(&mut second, first.clone()));
         assert!(merge(&mut first, second.clone()));
         assert_eq!(first, second);
         assert!(!merge(&mut first, second));
         let alert = &first["inc-4"];
-        assert_eq!((alert.notification.title.as_str(), alert.deliveries[RECEIVER].version), ("b1 crashed", 1));
+        assert_eq!(
+            (
+                alert.notification.title.as_str(),
+                alert.deliveries[RECEIVER].version
+            ),
+            ("b1 crashed", 1)
+        );
     }
 
     #[test]
     fn alert_is_forgotten_once_every_receiver_knows_the_end() {
         let hour_ms = 3_600_000;
-        let wishes =
-            [Wishes { receiver: RECEIVER.to_owned(), level_min: AlertLevel::Page, updates: Updates::HigherLevel }];
+        let wishes = [Wishes {
+            receiver: RECEIVER.to_owned(),
+            level_min: AlertLevel::Page,
+            updates: Updates::HigherLevel,
+        }];
         let mut alerts = SentAlerts::new();
         note_active(
             &mut alerts,
-            &[notification("a", AlertLevel::Page, "a"), notification("b", AlertLevel::Ticket, "b")],
+            &[
+                notification("a", AlertLevel::Page, "a"),
+                notification("b", AlertLevel::Ticket, "b"),
+            ],
         );
         forget_old(&mut alerts, &wishes, 100 * hour_ms);
         assert_eq!(alerts.len(), 2, "active alerts stay");
         note_end(&mut alerts, "a", 100 * hour_ms);
         note_end(&mut alerts, "b", 100 * hour_ms);
         forget_old(&mut alerts, &wishes, 102 * hour_ms);
-        assert_eq!(alerts.keys().collect::<Vec<_>>(), ["a"], "the chat has not been told about a yet");
+        assert_eq!(
+            alerts.keys().collect::<Vec<_>>(),
+            ["a"],
+            "the chat has not been told about a yet"
+        );
         forget_old(&mut alerts, &wishes, 125 * hour_ms);
         assert!(alerts.is_empty());
     }

@@ -25,7 +25,8 @@ pub struct Receiver {
     pub kind: ReceiverKind,
 }
 
-/// Secrets stand in files. Some URLs are secrets, too, because everybody who knows them can send messages.
+/// Secrets stand in files. Some URLs are secrets, too, because everybody who knows them can send
+/// messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReceiverKind {
     /// One instance of Prometheus Alertmanager.
@@ -75,19 +76,26 @@ pub(super) struct Message<'a> {
 impl Receiver {
     pub(super) fn wishes(&self) -> Wishes {
         let updates = match self.kind {
-            ReceiverKind::Alertmanager { .. } | ReceiverKind::SlackBot { .. } | ReceiverKind::Webhook { .. } => {
-                Updates::All
-            }
-            ReceiverKind::PagerDuty { .. } | ReceiverKind::SlackWebhook { .. } | ReceiverKind::Teams { .. } => {
-                Updates::HigherLevel
-            }
+            ReceiverKind::Alertmanager { .. }
+            | ReceiverKind::SlackBot { .. }
+            | ReceiverKind::Webhook { .. } => Updates::All,
+            ReceiverKind::PagerDuty { .. }
+            | ReceiverKind::SlackWebhook { .. }
+            | ReceiverKind::Teams { .. } => Updates::HigherLevel,
         };
-        Wishes { receiver: self.name.clone(), level_min: self.level_min, updates }
+        Wishes {
+            receiver: self.name.clone(),
+            level_min: self.level_min,
+            updates,
+        }
     }
 
     /// Returns whether the receiver recognises a message that two nodes send.
     pub(super) fn recognizes_repetitions(&self) -> bool {
-        matches!(self.kind, ReceiverKind::Alertmanager { .. } | ReceiverKind::PagerDuty { .. })
+        matches!(
+            self.kind,
+            ReceiverKind::Alertmanager { .. } | ReceiverKind::PagerDuty { .. }
+        )
     }
 
     /// Returns whether the receiver forgets an alert that is not repeated.
@@ -96,18 +104,38 @@ impl Receiver {
     }
 
     /// Sends a message once. Returns its ID if it can be edited.
-    pub(super) async fn send(&self, message: Message<'_>, ca: Option<&Path>) -> Result<Option<String>, DeliveryError> {
+    pub(super) async fn send(
+        &self,
+        message: Message<'_>,
+        ca: Option<&Path>,
+    ) -> Result<Option<String>, DeliveryError> {
         match &self.kind {
-            ReceiverKind::Alertmanager { url, authorization_file } => {
+            ReceiverKind::Alertmanager {
+                url,
+                authorization_file,
+            } => {
                 alertmanager::send(message, url, authorization_file.as_deref(), ca).await?;
             }
-            ReceiverKind::PagerDuty { url, key_file } => pagerduty::send(message, url, key_file, ca).await?,
-            ReceiverKind::SlackWebhook { url_file } => slack::send_by_webhook(message, url_file, ca).await?,
-            ReceiverKind::SlackBot { api, token_file, channel } => {
-                return slack::send_by_bot(message, api, token_file, channel, ca).await.map(Some);
+            ReceiverKind::PagerDuty { url, key_file } => {
+                pagerduty::send(message, url, key_file, ca).await?
+            }
+            ReceiverKind::SlackWebhook { url_file } => {
+                slack::send_by_webhook(message, url_file, ca).await?
+            }
+            ReceiverKind::SlackBot {
+                api,
+                token_file,
+                channel,
+            } => {
+                return slack::send_by_bot(message, api, token_file, channel, ca)
+                    .await
+                    .map(Some);
             }
             ReceiverKind::Teams { url_file } => teams::send(message, url_file, ca).await?,
-            ReceiverKind::Webhook { url_file, secret_file } => {
+            ReceiverKind::Webhook {
+                url_file,
+                secret_file,
+            } => {
                 webhook::send(message, url_file, secret_file, ca).await?;
             }
         }
@@ -122,7 +150,9 @@ impl Message<'_> {
         match (self.change, self.alert.ended_wall_ms) {
             (AlertUpdate::Closed, Some(_)) => format!("Resolved: {title}"),
             (AlertUpdate::Closed, None) => format!("Less urgent now: {title}"),
-            (AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged, _) => title.clone(),
+            (AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged, _) => {
+                title.clone()
+            }
         }
     }
 
@@ -140,29 +170,44 @@ impl Message<'_> {
         }
     }
 
-    /// Returns what a reader needs after the details: which cluster, since when, and where to read more. `time_text`
-    /// formats a wall-clock time.
+    /// Returns what a reader needs after the details: which cluster, since when, and where to read
+    /// more. `time_text` formats a wall-clock time.
     fn context(&self, time_text: fn(u64) -> String) -> String {
         let notification = &self.alert.notification;
         let since = notification.since_wall_ms;
-        let time = match self.alert.ended_wall_ms.filter(|_| self.change == AlertUpdate::Closed) {
+        let time = match self
+            .alert
+            .ended_wall_ms
+            .filter(|_| self.change == AlertUpdate::Closed)
+        {
             Some(ended) => {
                 let seconds = ended.saturating_sub(since) / 1000;
-                let rounded = if seconds < 60 { seconds } else { seconds / 60 * 60 };
+                let rounded = if seconds < 60 {
+                    seconds
+                } else {
+                    seconds / 60 * 60
+                };
                 let lasted = humantime::format_duration(Duration::from_secs(rounded.max(1)));
                 format!("{} to {} ({lasted})", time_text(since), time_text(ended))
             }
             None => format!("since {}", time_text(since)),
         };
         let command = || Some(format!("`tanist why {}`", notification.incident?));
-        let more = self.link().or_else(command).map(|more| format!(" · {more}")).unwrap_or_default();
+        let more = self
+            .link()
+            .or_else(command)
+            .map(|more| format!(" · {more}"))
+            .unwrap_or_default();
         format!("Kafka cluster {} · {time}{more}", self.cluster)
     }
 
     /// Returns the address of the incident's page.
     fn link(&self) -> Option<String> {
         let incident = self.alert.notification.incident?;
-        Some(format!("{}/incidents/{incident}", self.page?.trim_end_matches('/')))
+        Some(format!(
+            "{}/incidents/{incident}",
+            self.page?.trim_end_matches('/')
+        ))
     }
 }
 
@@ -181,5 +226,7 @@ pub(super) fn rfc3339(wall_ms: u64) -> String {
 }
 
 fn utc(wall_ms: u64) -> String {
-    clock::wall_time(wall_ms).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
+    clock::wall_time(wall_ms)
+        .strftime("%Y-%m-%d %H:%M:%S UTC")
+        .to_string()
 }

@@ -17,7 +17,8 @@ use tanist_model::sent_alert::{Delivery, SentAlert};
 /// The longest pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// How long a receiver that forgets alerts is reminded of the end of an alert, in case it has restarted.
+/// How long a receiver that forgets alerts is reminded of the end of an alert, in case it has
+/// restarted.
 const REMIND_OF_END_FOR: Duration = Duration::from_secs(900);
 
 pub(super) struct ReceiverTask {
@@ -39,9 +40,20 @@ struct Attempts {
 }
 
 impl ReceiverTask {
-    pub(super) fn new(receiver: Receiver, options: Arc<NotifierOptions>, shared: Arc<watch::Sender<Shared>>) -> Self {
+    pub(super) fn new(
+        receiver: Receiver,
+        options: Arc<NotifierOptions>,
+        shared: Arc<watch::Sender<Shared>>,
+    ) -> Self {
         let (wishes, attempts) = (receiver.wishes(), BTreeMap::new());
-        Self { receiver, wishes, options, shared, attempts, failures: 0 }
+        Self {
+            receiver,
+            wishes,
+            options,
+            shared,
+            attempts,
+            failures: 0,
+        }
     }
 
     pub(super) async fn run(mut self, problems: Arc<watch::Sender<BTreeMap<String, String>>>) {
@@ -70,21 +82,33 @@ impl ReceiverTask {
         let shared = self.shared.borrow();
         let now = clock::now();
         let took_over = now.saturating_duration_since(shared.sending_since?);
-        self.attempts.retain(|key, _| shared.alerts.contains_key(key));
+        self.attempts
+            .retain(|key, _| shared.alerts.contains_key(key));
         let due = shared.alerts.values().filter_map(|alert| {
             let change = self.due(alert, now, took_over)?;
-            let failures = self.attempts.get(&alert.notification.key).map_or(0, |attempts| attempts.failures);
-            Some((failures, Reverse(alert.notification.level), alert.notification.since_wall_ms, change, alert))
+            let failures = self
+                .attempts
+                .get(&alert.notification.key)
+                .map_or(0, |attempts| attempts.failures);
+            Some((
+                failures,
+                Reverse(alert.notification.level),
+                alert.notification.since_wall_ms,
+                change,
+                alert,
+            ))
         });
         // An alert that the receiver refuses must not delay the others.
-        let first = due.min_by_key(|(failures, level, since_wall_ms, ..)| (*failures, *level, *since_wall_ms));
+        let first = due
+            .min_by_key(|(failures, level, since_wall_ms, ..)| (*failures, *level, *since_wall_ms));
         first.map(|(.., change, alert)| (change, alert.clone()))
     }
 
     fn due(&self, alert: &SentAlert, now: Instant, took_over: Duration) -> Option<AlertUpdate> {
         let timing = &self.options.timing;
         let known = alert.deliveries.get(&self.receiver.name);
-        let is_sent_by_other = known.is_some_and(|known| known.sending.is_some_and(|node| node != self.options.me));
+        let is_sent_by_other =
+            known.is_some_and(|known| known.sending.is_some_and(|node| node != self.options.me));
         let wait = match (self.receiver.recognizes_repetitions(), is_sent_by_other) {
             (true, _) => Duration::ZERO,
             (false, false) => timing.takeover_wait,
@@ -95,12 +119,17 @@ impl ReceiverTask {
         }
         let attempts = self.attempts.get(&alert.notification.key);
         let failures = attempts.map_or(0, |attempts| attempts.failures);
-        let since_last = attempts.map_or(Duration::MAX, |attempts| now.saturating_duration_since(attempts.last));
+        let since_last = attempts.map_or(Duration::MAX, |attempts| {
+            now.saturating_duration_since(attempts.last)
+        });
         let is_reminder_due = 0 < failures || timing.reminder_interval <= since_last;
-        let reminder = || (is_reminder_due && self.needs_reminder(alert, known)).then_some(AlertUpdate::Unchanged);
+        let reminder = || {
+            (is_reminder_due && self.needs_reminder(alert, known)).then_some(AlertUpdate::Unchanged)
+        };
         let change = due_change(alert, &self.wishes).or_else(reminder)?;
-        let has_higher_level =
-            known.and_then(|known| known.open_as).is_some_and(|told| told < alert.notification.level);
+        let has_higher_level = known
+            .and_then(|known| known.open_as)
+            .is_some_and(|told| told < alert.notification.level);
         let pause = match change {
             _ if 0 < failures => self.backoff(failures),
             AlertUpdate::Updated if !has_higher_level => timing.update_interval,
@@ -110,8 +139,12 @@ impl ReceiverTask {
     }
 
     fn needs_reminder(&self, alert: &SentAlert, known: Option<&Delivery>) -> bool {
-        let (Some(known), true) = (known, self.receiver.needs_reminders()) else { return false };
-        let ended = alert.ended_wall_ms.map(|ended| Duration::from_millis(clock::wall_ms().saturating_sub(ended)));
+        let (Some(known), true) = (known, self.receiver.needs_reminders()) else {
+            return false;
+        };
+        let ended = alert
+            .ended_wall_ms
+            .map(|ended| Duration::from_millis(clock::wall_ms().saturating_sub(ended)));
         known.open_as.is_some() || ended.is_some_and(|ended| ended < REMIND_OF_END_FOR)
     }
 
@@ -120,18 +153,39 @@ impl ReceiverTask {
         self.options.timing.retry_interval.saturating_mul(factor)
     }
 
-    /// Sends a message. The other nodes learn before and after it, so that none of them sends it again.
+    /// Sends a message. The other nodes learn before and after it, so that none of them sends it
+    /// again.
     async fn send(&self, change: AlertUpdate, alert: &SentAlert) -> Result<(), DeliveryError> {
-        let known = alert.deliveries.get(&self.receiver.name).cloned().unwrap_or_default();
+        let known = alert
+            .deliveries
+            .get(&self.receiver.name)
+            .cloned()
+            .unwrap_or_default();
         self.update_delivery(alert, |delivery| delivery.sending = Some(self.options.me));
         let cluster = &self.options.cluster;
         let page = self.options.page.as_deref();
-        let message = Message { cluster, page, change, alert, known: &known, now_wall_ms: clock::wall_ms() };
-        let result = self.receiver.send(message, self.options.ca.as_deref()).await;
+        let message = Message {
+            cluster,
+            page,
+            change,
+            alert,
+            known: &known,
+            now_wall_ms: clock::wall_ms(),
+        };
+        let result = self
+            .receiver
+            .send(message, self.options.ca.as_deref())
+            .await;
         self.update_delivery(alert, |delivery| {
             delivery.sending = None;
             if let Ok(message_id) = &result {
-                note_delivery(delivery, alert, change, message_id.clone(), clock::wall_ms());
+                note_delivery(
+                    delivery,
+                    alert,
+                    change,
+                    message_id.clone(),
+                    clock::wall_ms(),
+                );
             }
         });
         result.map(drop)
@@ -140,7 +194,10 @@ impl ReceiverTask {
     fn update_delivery(&self, alert: &SentAlert, update: impl FnOnce(&mut Delivery)) {
         self.shared.send_modify(|shared| {
             if let Some(alert) = shared.alerts.get_mut(&alert.notification.key) {
-                let delivery = alert.deliveries.entry(self.receiver.name.clone()).or_default();
+                let delivery = alert
+                    .deliveries
+                    .entry(self.receiver.name.clone())
+                    .or_default();
                 update(delivery);
                 delivery.revision = delivery.revision.saturating_add(1);
             }
@@ -150,19 +207,29 @@ impl ReceiverTask {
     /// Notes the result of a message. Returns the pause before the next one.
     fn note_result(&mut self, alert: &SentAlert, result: &Result<(), DeliveryError>) -> Duration {
         let key = alert.notification.key.clone();
-        let attempts = self.attempts.entry(key).or_insert(Attempts { last: clock::now(), failures: 0 });
+        let attempts = self.attempts.entry(key).or_insert(Attempts {
+            last: clock::now(),
+            failures: 0,
+        });
         attempts.last = clock::now();
         let Err(error) = result else {
             (attempts.failures, self.failures) = (0, 0);
             // Reminders are many, and their receivers accept them at any rate.
             let pause = self.options.timing.message_interval;
-            return if self.receiver.needs_reminders() { Duration::ZERO } else { pause };
+            return if self.receiver.needs_reminders() {
+                Duration::ZERO
+            } else {
+                pause
+            };
         };
         attempts.failures = attempts.failures.saturating_add(1);
         match error {
             // The receiver works, so other alerts may arrive.
             DeliveryError::Refused { .. } => self.options.timing.message_interval,
-            DeliveryError::RateLimited { retry_after: Some(pause), .. } => (*pause).min(RETRY_AFTER_MAX),
+            DeliveryError::RateLimited {
+                retry_after: Some(pause),
+                ..
+            } => (*pause).min(RETRY_AFTER_MAX),
             _ => {
                 self.failures = self.failures.saturating_add(1);
                 self.backoff(self.failures)
@@ -172,7 +239,11 @@ impl ReceiverTask {
 }
 
 /// Keeps the list of problems up to date, and logs when a receiver stops or begins to work.
-pub(super) fn report(problems: &watch::Sender<BTreeMap<String, String>>, receiver: &str, error: Option<DeliveryError>) {
+pub(super) fn report(
+    problems: &watch::Sender<BTreeMap<String, String>>,
+    receiver: &str,
+    error: Option<DeliveryError>,
+) {
     problems.send_if_modified(|problems| match error {
         Some(error) => {
             let text = error.to_string();

@@ -1,7 +1,7 @@
 //! Silences the alerts of brokers in maintenance in Alertmanager.
 //!
-//! Alertmanager is asked each time which silences exist, so it does not matter which node has created them. Its instances
-//! tell each other about new silences, but only if they are connected.
+//! Alertmanager is asked each time which silences exist, so it does not matter which node has
+//! created them. Its instances tell each other about new silences, but only if they are connected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +65,8 @@ pub(super) async fn keep_silences(
     mut maintenance: watch::Receiver<Maintenances>,
     problems: Arc<watch::Sender<BTreeMap<String, String>>>,
 ) {
-    // What was last compared, and when. Another node may have changed the silences while it was sending.
+    // What was last compared, and when. Another node may have changed the silences while it was
+    // sending.
     let mut compared: Option<(Instant, Maintenances)> = None;
     loop {
         let wanted = maintenance.borrow_and_update().clone();
@@ -76,11 +77,22 @@ pub(super) async fn keep_silences(
             compared = None;
         } else if !compared.as_ref().is_some_and(is_done) {
             for receiver in &options.receivers {
-                if let ReceiverKind::Alertmanager { url, authorization_file } = &receiver.kind {
-                    let alertmanager =
-                        Alertmanager { url, authorization_file: authorization_file.as_deref(), options: &options };
+                if let ReceiverKind::Alertmanager {
+                    url,
+                    authorization_file,
+                } = &receiver.kind
+                {
+                    let alertmanager = Alertmanager {
+                        url,
+                        authorization_file: authorization_file.as_deref(),
+                        options: &options,
+                    };
                     let result = alertmanager.compare(&wanted).await;
-                    report(&problems, &format!("{} (silences)", receiver.name), result.err());
+                    report(
+                        &problems,
+                        &format!("{} (silences)", receiver.name),
+                        result.err(),
+                    );
                     tokio::time::sleep(GOSSIP_TIME).await;
                 }
             }
@@ -104,16 +116,23 @@ impl Alertmanager<'_> {
     async fn compare(&self, wanted: &Maintenances) -> Result<(), DeliveryError> {
         let now = clock::wall_ms();
         let mut existing = self.existing().await?;
-        for (broker, maintenance) in wanted.iter().filter(|(_, maintenance)| now < maintenance.until_wall_ms) {
-            let found = existing.iter().position(|silence| silence.broker() == Some(*broker));
+        for (broker, maintenance) in wanted
+            .iter()
+            .filter(|(_, maintenance)| now < maintenance.until_wall_ms)
+        {
+            let found = existing
+                .iter()
+                .position(|silence| silence.broker() == Some(*broker));
             let silence = found.map(|place| existing.swap_remove(place));
-            let is_right = |silence: &Silence| silence.ends_wall_ms() == Some(maintenance.until_wall_ms);
+            let is_right =
+                |silence: &Silence| silence.ends_wall_ms() == Some(maintenance.until_wall_ms);
             if !silence.as_ref().is_some_and(is_right) {
                 self.create(*broker, maintenance, silence.as_ref()).await?;
             }
         }
         for silence in &existing {
-            self.call(Method::DELETE, &format!("silence/{}", silence.id), None).await?;
+            self.call(Method::DELETE, &format!("silence/{}", silence.id), None)
+                .await?;
         }
         Ok(())
     }
@@ -121,10 +140,11 @@ impl Alertmanager<'_> {
     /// Returns the silences that Tanist has created for this cluster and that are in force.
     async fn existing(&self) -> Result<Vec<Silence>, DeliveryError> {
         let answer = self.call(Method::GET, "silences", None).await?;
-        let all: Vec<Silence> = serde_json::from_str(&answer).map_err(|error| DeliveryError::Failed {
-            host: self.url.to_owned(),
-            answer: format!("unknown format of silences: {error}"),
-        })?;
+        let all: Vec<Silence> =
+            serde_json::from_str(&answer).map_err(|error| DeliveryError::Failed {
+                host: self.url.to_owned(),
+                answer: format!("unknown format of silences: {error}"),
+            })?;
         let is_own = |silence: &Silence| {
             silence.status.state != "expired"
                 && silence.created_by.starts_with(CREATED_BY)
@@ -139,8 +159,7 @@ impl Alertmanager<'_> {
         maintenance: &Maintenance,
         replaced: Option<&Silence>,
     ) -> Result<(), DeliveryError> {
-        let matcher =
-            |name: &str, value: &str| json!({ "name": name, "value": value, "isRegex": false, "isEqual": true });
+        let matcher = |name: &str, value: &str| json!({ "name": name, "value": value, "isRegex": false, "isEqual": true });
         let silence = json!({
             "id": replaced.map(|silence| &silence.id),
             "matchers": [matcher("cluster", &self.options.cluster), matcher("broker", &broker.0.to_string())],
@@ -149,26 +168,44 @@ impl Alertmanager<'_> {
             "createdBy": format!("{CREATED_BY}{}", maintenance.by),
             "comment": maintenance.reason,
         });
-        self.call(Method::POST, "silences", Some(silence)).await.map(drop)
+        self.call(Method::POST, "silences", Some(silence))
+            .await
+            .map(drop)
     }
 
-    async fn call(&self, method: Method, path: &str, body: Option<serde_json::Value>) -> Result<String, DeliveryError> {
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<serde_json::Value>,
+    ) -> Result<String, DeliveryError> {
         let authorization = match self.authorization_file {
             Some(file) => Some(read_secret(file).await?),
             None => None,
         };
         let url = format!("{}/api/v2/{path}", self.url.trim_end_matches('/'));
-        let body = body.map(|body| body.to_string().into_bytes()).unwrap_or_default();
+        let body = body
+            .map(|body| body.to_string().into_bytes())
+            .unwrap_or_default();
         let request = Request::json(&url, &serde_json::Value::Null, ADVICE);
         let is_secret = authorization.is_some();
-        let request = Request { method, body, authorization: authorization.as_ref(), is_secret, ..request };
+        let request = Request {
+            method,
+            body,
+            authorization: authorization.as_ref(),
+            is_secret,
+            ..request
+        };
         send(request, self.options.ca.as_deref()).await
     }
 }
 
 impl Silence {
     fn value(&self, name: &str) -> Option<&String> {
-        self.matchers.iter().find(|matcher| matcher.name == name).map(|matcher| &matcher.value)
+        self.matchers
+            .iter()
+            .find(|matcher| matcher.name == name)
+            .map(|matcher| &matcher.value)
     }
 
     fn ends_wall_ms(&self) -> Option<u64> {

@@ -6,8 +6,8 @@ use tokio_util::codec::LengthDelimitedCodec;
 
 use tanist_core::consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage};
 
-/// A hello has a few hundred bytes. This limit applies until the other end has completed the handshake, so that a
-/// stranger cannot fill this node's memory.
+/// A hello has a few hundred bytes. This limit applies until the other end has completed the
+/// handshake, so that a stranger cannot fill this node's memory.
 pub(super) const HELLO_BYTES_MAX: usize = 4 << 10;
 
 /// The largest snapshot (16 MiB) and its metadata.
@@ -43,7 +43,10 @@ pub enum FrameError {
 
 /// Returns a codec for frames with a length prefix of four bytes, big-endian.
 pub(super) fn codec(bytes_max: usize) -> LengthDelimitedCodec {
-    LengthDelimitedCodec::builder().length_field_length(4).max_frame_length(bytes_max).new_codec()
+    LengthDelimitedCodec::builder()
+        .length_field_length(4)
+        .max_frame_length(bytes_max)
+        .new_codec()
 }
 
 pub(super) fn encode(frame: Frame) -> Bytes {
@@ -84,8 +87,18 @@ mod tests {
     use tanist_core::consensus::wire::{LogEntry, Snapshot};
 
     fn raft_frame() -> Frame {
-        let entry = LogEntry { kind: 1, term: 3, index: 9, data: Bytes::from_static(b"record") };
-        let snapshot = Snapshot { index: 4, term: 2, members: None, state: Bytes::from_static(b"state") };
+        let entry = LogEntry {
+            kind: 1,
+            term: 3,
+            index: 9,
+            data: Bytes::from_static(b"record"),
+        };
+        let snapshot = Snapshot {
+            index: 4,
+            term: 2,
+            members: None,
+            state: Bytes::from_static(b"state"),
+        };
         let message = RaftPeerMessage {
             kind: 1,
             to: 2,
@@ -101,17 +114,33 @@ mod tests {
 
     #[test]
     fn encoded_frame_can_be_decoded() {
-        let chunk = HistoryChunk { request_id: 1, records: vec![Bytes::from_static(b"r")], ..HistoryChunk::default() };
+        let chunk = HistoryChunk {
+            request_id: 1,
+            records: vec![Bytes::from_static(b"r")],
+            ..HistoryChunk::default()
+        };
         for frame in [
             Frame::Keepalive,
-            Frame::Hello(wire::Hello { node_id: 3, ..wire::Hello::default() }),
-            Frame::Refusal(wire::Refusal { reason: 2, detail: "no".into() }),
+            Frame::Hello(wire::Hello {
+                node_id: 3,
+                ..wire::Hello::default()
+            }),
+            Frame::Refusal(wire::Refusal {
+                reason: 2,
+                detail: "no".into(),
+            }),
             Frame::Peer(PeerFrame::Message(Bytes::from_static(b"{}"))),
-            Frame::Peer(PeerFrame::HistoryRequest(HistoryRequest { request_id: 7, ..HistoryRequest::default() })),
+            Frame::Peer(PeerFrame::HistoryRequest(HistoryRequest {
+                request_id: 7,
+                ..HistoryRequest::default()
+            })),
             Frame::Peer(PeerFrame::HistoryChunk(chunk)),
             raft_frame(),
         ] {
-            assert_eq!(decode(BytesMut::from(&encode(frame.clone())[..])), Ok(frame));
+            assert_eq!(
+                decode(BytesMut::from(&encode(frame.clone())[..])),
+                Ok(frame)
+            );
         }
     }
 

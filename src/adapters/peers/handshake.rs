@@ -1,4 +1,5 @@
-//! The handshake between two nodes: each says who it is, and refuses a node that does not belong to the trio.
+//! The handshake between two nodes: each says who it is, and refuses a node that does not belong to
+//! the trio.
 
 use std::fmt;
 
@@ -41,21 +42,37 @@ pub enum RefusedBy {
 
 impl Refusal {
     pub(super) fn new(reason: Reason, detail: impl Into<String>) -> Self {
-        Self { refused_by: RefusedBy::ThisNode, reason, detail: detail.into() }
+        Self {
+            refused_by: RefusedBy::ThisNode,
+            reason,
+            detail: detail.into(),
+        }
     }
 
     pub(super) fn to_wire(&self) -> wire::Refusal {
-        wire::Refusal { reason: i32::from(self.reason), detail: self.detail.clone() }
+        wire::Refusal {
+            reason: i32::from(self.reason),
+            detail: self.detail.clone(),
+        }
     }
 
     pub(super) fn from_wire(refusal: &wire::Refusal) -> Self {
-        let shown = refusal.detail.chars().filter(|c| !c.is_control()).take(DETAIL_CHARS_MAX);
-        Self { refused_by: RefusedBy::Peer, reason: refusal.reason(), detail: shown.collect() }
+        let shown = refusal
+            .detail
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(DETAIL_CHARS_MAX);
+        Self {
+            refused_by: RefusedBy::Peer,
+            reason: refusal.reason(),
+            detail: shown.collect(),
+        }
     }
 }
 
 impl Refusal {
-    /// Returns whether the node was refused only because its ID is missing in `peers` of the other node.
+    /// Returns whether the node was refused only because its ID is missing in `peers` of the other
+    /// node.
     pub fn is_unknown_node(&self) -> bool {
         self.reason == Reason::UnknownNode
     }
@@ -66,19 +83,38 @@ impl fmt::Display for Refusal {
         let problem = match self.reason {
             Reason::Unspecified => "the reason is unknown to this version of Tanist",
             Reason::ProtocolVersion => "it uses another protocol version: upgrade the older node",
-            Reason::KafkaCluster => "it belongs to the trio of another Kafka cluster: compare `node.cluster`",
-            Reason::UnknownNode => "it is not one of the configured peers: compare `peers` on both nodes",
-            Reason::WrongNode => "another node was expected at this address: compare the addresses in `peers`",
-            Reason::StoreChanged => "its data directory has changed, so it may vote twice in one term",
+            Reason::KafkaCluster => {
+                "it belongs to the trio of another Kafka cluster: compare `node.cluster`"
+            }
+            Reason::UnknownNode => {
+                "it is not one of the configured peers: compare `peers` on both nodes"
+            }
+            Reason::WrongNode => {
+                "another node was expected at this address: compare the addresses in `peers`"
+            }
+            Reason::StoreChanged => {
+                "its data directory has changed, so it may vote twice in one term"
+            }
             Reason::ConfigDiffers => {
-                "settings differ that must be equal on all nodes: compare `tanist config print` on both nodes"
+                "settings differ that must be equal on all nodes: compare `tanist config print` \
+                 on both nodes"
             }
             Reason::Certificate => "its certificate belongs to another node: check `node.tls`",
-            Reason::Malformed => "its messages are invalid: check that a Tanist node runs at this address",
+            Reason::Malformed => {
+                "its messages are invalid: check that a Tanist node runs at this address"
+            }
         };
         match self.refused_by {
-            RefusedBy::ThisNode => write!(f, "this node refused another one: {problem} ({})", self.detail),
-            RefusedBy::Peer => write!(f, "another node refused this one: {problem} ({})", self.detail),
+            RefusedBy::ThisNode => write!(
+                f,
+                "this node refused another one: {problem} ({})",
+                self.detail
+            ),
+            RefusedBy::Peer => write!(
+                f,
+                "another node refused this one: {problem} ({})",
+                self.detail
+            ),
         }
     }
 }
@@ -101,22 +137,35 @@ impl PeerIdentity {
     /// The caller must still check membership, store ID and certificate.
     pub(super) fn check(&self, hello: &wire::Hello) -> Result<Self, Refusal> {
         if hello.protocol_version != PROTOCOL_VERSION {
-            let detail = format!("it uses protocol {}, this node uses {PROTOCOL_VERSION}", hello.protocol_version);
+            let detail = format!(
+                "it uses protocol {}, this node uses {PROTOCOL_VERSION}",
+                hello.protocol_version
+            );
             return Err(Refusal::new(Reason::ProtocolVersion, detail));
         }
         if hello.kafka_cluster_id != self.cluster.0 {
-            return Err(Refusal::new(Reason::KafkaCluster, format!("this node belongs to {}", self.cluster)));
+            return Err(Refusal::new(
+                Reason::KafkaCluster,
+                format!("this node belongs to {}", self.cluster),
+            ));
         }
         if hello.expected_node_id != self.node.0 || hello.node_id == self.node.0 {
-            return Err(Refusal::new(Reason::WrongNode, format!("this node is {}", self.node)));
+            return Err(Refusal::new(
+                Reason::WrongNode,
+                format!("this node is {}", self.node),
+            ));
         }
         if hello.config_fingerprint.as_ref() != self.config_fingerprint {
             let fingerprint = hex::encode(self.config_fingerprint.get(..6).unwrap_or_default());
-            return Err(Refusal::new(Reason::ConfigDiffers, format!("this node has fingerprint {fingerprint}")));
+            return Err(Refusal::new(
+                Reason::ConfigDiffers,
+                format!("this node has fingerprint {fingerprint}"),
+            ));
         }
         let store_id = hello.store_id.as_ref().try_into();
-        let store_id =
-            store_id.map_err(|_length| Refusal::new(Reason::Malformed, "its store ID has an invalid length"))?;
+        let store_id = store_id.map_err(|_length| {
+            Refusal::new(Reason::Malformed, "its store ID has an invalid length")
+        })?;
         Ok(Self {
             cluster: self.cluster.clone(),
             node: NodeId(hello.node_id),
@@ -141,31 +190,82 @@ mod tests {
 
     #[test]
     fn node_of_the_same_trio_is_accepted() {
-        assert_eq!(identity(1).check(&identity(2).to_wire(NodeId(1))), Ok(identity(2)));
+        assert_eq!(
+            identity(1).check(&identity(2).to_wire(NodeId(1))),
+            Ok(identity(2))
+        );
     }
 
     #[test]
     fn foreign_node_is_refused_with_reason() {
         let hello = identity(2).to_wire(NodeId(1));
         for (hello, reason, expected) in [
-            (wire::Hello { protocol_version: 2, ..hello.clone() }, Reason::ProtocolVersion, "uses protocol 2"),
-            (wire::Hello { kafka_cluster_id: "x".into(), ..hello.clone() }, Reason::KafkaCluster, "the-cluster"),
-            (wire::Hello { expected_node_id: 3, ..hello.clone() }, Reason::WrongNode, "this node is n1"),
-            (wire::Hello { node_id: 1, ..hello.clone() }, Reason::WrongNode, "this node is n1"),
-            (wire::Hello { config_fingerprint: Bytes::new(), ..hello.clone() }, Reason::ConfigDiffers, "0909"),
-            (wire::Hello { store_id: Bytes::new(), ..hello.clone() }, Reason::Malformed, "store ID"),
+            (
+                wire::Hello {
+                    protocol_version: 2,
+                    ..hello.clone()
+                },
+                Reason::ProtocolVersion,
+                "uses protocol 2",
+            ),
+            (
+                wire::Hello {
+                    kafka_cluster_id: "x".into(),
+                    ..hello.clone()
+                },
+                Reason::KafkaCluster,
+                "the-cluster",
+            ),
+            (
+                wire::Hello {
+                    expected_node_id: 3,
+                    ..hello.clone()
+                },
+                Reason::WrongNode,
+                "this node is n1",
+            ),
+            (
+                wire::Hello {
+                    node_id: 1,
+                    ..hello.clone()
+                },
+                Reason::WrongNode,
+                "this node is n1",
+            ),
+            (
+                wire::Hello {
+                    config_fingerprint: Bytes::new(),
+                    ..hello.clone()
+                },
+                Reason::ConfigDiffers,
+                "0909",
+            ),
+            (
+                wire::Hello {
+                    store_id: Bytes::new(),
+                    ..hello.clone()
+                },
+                Reason::Malformed,
+                "store ID",
+            ),
         ] {
             let refusal = identity(1).check(&hello).unwrap_err();
             assert_eq!(refusal.reason, reason);
             assert!(refusal.to_string().contains(expected), "{refusal}");
             let received = Refusal::from_wire(&refusal.to_wire());
-            assert_eq!((received.reason, received.refused_by), (reason, RefusedBy::Peer));
+            assert_eq!(
+                (received.reason, received.refused_by),
+                (reason, RefusedBy::Peer)
+            );
         }
     }
 
     #[test]
     fn refusal_text_of_another_node_is_sanitised() {
-        let refusal = wire::Refusal { reason: 77, detail: "\u{1b}[31m".repeat(1_000) };
+        let refusal = wire::Refusal {
+            reason: 77,
+            detail: "\u{1b}[31m".repeat(1_000),
+        };
         let refusal = Refusal::from_wire(&refusal);
         assert_eq!(refusal.reason, Reason::Unspecified);
         assert!(refusal.detail.len() <= DETAIL_CHARS_MAX && !refusal.detail.contains('\u{1b}'));

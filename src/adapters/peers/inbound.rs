@@ -16,8 +16,8 @@ use super::{LinkEvent, Shared, lock};
 use tanist_model::ids::NodeId;
 use tanist_model::places::Places;
 
-/// How many connections may be in their handshake, and how many of them from one machine. A node needs one for some
-/// milliseconds, so strangers who open many cannot keep it out.
+/// How many connections may be in their handshake, and how many of them from one machine. A node
+/// needs one for some milliseconds, so strangers who open many cannot keep it out.
 const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKES_PER_MACHINE_MAX: usize = 16;
 
@@ -56,24 +56,40 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
 async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, PeerConnection)> {
     let mut connection = PeerConnection::accept(&shared.tls.get(), tcp).await.ok()?;
     let Frame::Hello(hello) = connection.next().await.ok()? else {
-        connection.refuse(&Refusal::new(Reason::Malformed, "it did not start with a hello")).await;
+        connection
+            .refuse(&Refusal::new(
+                Reason::Malformed,
+                "it did not start with a hello",
+            ))
+            .await;
         return None;
     };
     // Check the certificate first, because `admit` remembers the store ID of an unknown node.
-    let verified = shared.identity.check(&hello).and_then(|peer| connection.verify_node(peer.node).map(|()| peer));
+    let verified = shared
+        .identity
+        .check(&hello)
+        .and_then(|peer| connection.verify_node(peer.node).map(|()| peer));
     let admitted = match verified {
         Ok(peer) => shared.admit(&peer).await.map(|()| peer.node),
         Err(refusal) => Err(refusal),
     };
     match admitted {
         Ok(node) => {
-            connection.send(Frame::Hello(shared.identity.to_wire(node))).await.ok()?;
+            connection
+                .send(Frame::Hello(shared.identity.to_wire(node)))
+                .await
+                .ok()?;
             connection.accept_large_frames();
             Some((node, connection))
         }
         Err(refusal) => {
             connection.refuse(&refusal).await;
-            shared.emit(LinkEvent::Refused { node: None, refusal }).await;
+            shared
+                .emit(LinkEvent::Refused {
+                    node: None,
+                    refusal,
+                })
+                .await;
             None
         }
     }
@@ -82,7 +98,11 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
 /// Receives frames until the connection closes or the node opens a new one.
 async fn receive_until_closed(shared: &Arc<Shared>, node: NodeId, connection: PeerConnection) {
     // Stops forwarding when this function is cancelled.
-    let forwarding = AbortOnDropHandle::new(tokio::spawn(forward_frames(Arc::clone(shared), node, connection)));
+    let forwarding = AbortOnDropHandle::new(tokio::spawn(forward_frames(
+        Arc::clone(shared),
+        node,
+        connection,
+    )));
     let previous = lock(&shared.incoming).insert(node, forwarding.abort_handle());
     if let Some(previous) = previous {
         previous.abort();
@@ -91,7 +111,11 @@ async fn receive_until_closed(shared: &Arc<Shared>, node: NodeId, connection: Pe
     let _ = forwarding.await;
 }
 
-async fn forward_frames(shared: Arc<Shared>, node: NodeId, mut connection: PeerConnection) -> io::Result<()> {
+async fn forward_frames(
+    shared: Arc<Shared>,
+    node: NodeId,
+    mut connection: PeerConnection,
+) -> io::Result<()> {
     // Send keepalives on a timer. Answers would be delayed while a large frame arrives.
     let mut keepalive = keepalive_interval();
     loop {
@@ -107,11 +131,18 @@ async fn forward_frames(shared: Arc<Shared>, node: NodeId, mut connection: PeerC
             Frame::Peer(frame) => shared.emit(LinkEvent::Frame { from: node, frame }).await,
             Frame::Refusal(refusal) => {
                 let refusal = Refusal::from_wire(&refusal);
-                shared.emit(LinkEvent::Refused { node: Some(node), refusal }).await;
+                shared
+                    .emit(LinkEvent::Refused {
+                        node: Some(node),
+                        refusal,
+                    })
+                    .await;
                 return Ok(());
             }
             Frame::Hello(_) => {
-                connection.refuse(&Refusal::new(Reason::Malformed, "it sent a second hello")).await;
+                connection
+                    .refuse(&Refusal::new(Reason::Malformed, "it sent a second hello"))
+                    .await;
                 return Ok(());
             }
         }

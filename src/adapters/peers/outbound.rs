@@ -1,5 +1,5 @@
-//! Outgoing connections: connects to a node, introduces this node, sends queued frames, and reconnects when the
-//! connection closes.
+//! Outgoing connections: connects to a node, introduces this node, sends queued frames, and
+//! reconnects when the connection closes.
 
 use std::io;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use super::outbox::Outbox;
 use super::{LinkEvent, Shared};
 use tanist_model::ids::NodeId;
 
-/// The delay before reconnecting doubles from `BACKOFF_MIN` to `BACKOFF_MAX`. The maximum is short enough to reach a
-/// restarted node before the next election, and long enough to cost nothing while a node is down.
+/// The delay before reconnecting doubles from `BACKOFF_MIN` to `BACKOFF_MAX`. The maximum is short
+/// enough to reach a restarted node before the next election, and long enough to cost nothing while
+/// a node is down.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A refused node stays refused until an operator changes something.
@@ -27,28 +28,40 @@ enum LinkFailure {
 }
 
 /// Keeps the connection to one node open until the task is aborted.
-pub(super) async fn maintain_link(shared: Arc<Shared>, node: NodeId, address: String, outbox: Arc<Outbox>) {
+pub(super) async fn maintain_link(
+    shared: Arc<Shared>,
+    node: NodeId,
+    address: String,
+    outbox: Arc<Outbox>,
+) {
     let mut backoff = BACKOFF_MIN;
     loop {
         let handshake = timeout(SETUP_TIMEOUT, perform_handshake(&shared, node, &address));
-        let failure =
-            match handshake.await.unwrap_or_else(|_elapsed| Err(LinkFailure::Broken(io::ErrorKind::TimedOut.into()))) {
-                Ok(connection) => {
-                    backoff = BACKOFF_MIN;
-                    outbox.open();
-                    shared.emit(LinkEvent::Up(node)).await;
-                    let failure = send_until_closed(connection, &outbox).await;
-                    outbox.close();
-                    failure
-                }
-                Err(failure) => failure,
-            };
+        let failure = match handshake
+            .await
+            .unwrap_or_else(|_elapsed| Err(LinkFailure::Broken(io::ErrorKind::TimedOut.into())))
+        {
+            Ok(connection) => {
+                backoff = BACKOFF_MIN;
+                outbox.open();
+                shared.emit(LinkEvent::Up(node)).await;
+                let failure = send_until_closed(connection, &outbox).await;
+                outbox.close();
+                failure
+            }
+            Err(failure) => failure,
+        };
         let reason = match failure {
             LinkFailure::Broken(error) => format!("{address}: {error}"),
             LinkFailure::Refused(refusal) => {
                 backoff = REFUSED_BACKOFF;
                 let reason = format!("{address}: {refusal}");
-                shared.emit(LinkEvent::Refused { node: Some(node), refusal }).await;
+                shared
+                    .emit(LinkEvent::Refused {
+                        node: Some(node),
+                        refusal,
+                    })
+                    .await;
                 reason
             }
         };
@@ -58,17 +71,32 @@ pub(super) async fn maintain_link(shared: Arc<Shared>, node: NodeId, address: St
     }
 }
 
-async fn perform_handshake(shared: &Shared, node: NodeId, address: &str) -> Result<PeerConnection, LinkFailure> {
-    let mut connection = PeerConnection::dial(&shared.tls.get(), address, node).await.map_err(LinkFailure::Broken)?;
-    connection.send(Frame::Hello(shared.identity.to_wire(node))).await.map_err(LinkFailure::Broken)?;
+async fn perform_handshake(
+    shared: &Shared,
+    node: NodeId,
+    address: &str,
+) -> Result<PeerConnection, LinkFailure> {
+    let mut connection = PeerConnection::dial(&shared.tls.get(), address, node)
+        .await
+        .map_err(LinkFailure::Broken)?;
+    connection
+        .send(Frame::Hello(shared.identity.to_wire(node)))
+        .await
+        .map_err(LinkFailure::Broken)?;
     let peer = match connection.next().await.map_err(LinkFailure::Broken)? {
         Frame::Hello(hello) => shared.identity.check(&hello),
         Frame::Refusal(refusal) => return Err(LinkFailure::Refused(Refusal::from_wire(&refusal))),
-        Frame::Keepalive | Frame::Peer(_) => Err(Refusal::new(Reason::Malformed, "it did not start with a hello")),
+        Frame::Keepalive | Frame::Peer(_) => Err(Refusal::new(
+            Reason::Malformed,
+            "it did not start with a hello",
+        )),
     };
     let admitted = match peer {
         Ok(peer) if peer.node == node => shared.admit(&peer).await,
-        Ok(peer) => Err(Refusal::new(Reason::WrongNode, format!("{} answers at the address of {node}", peer.node))),
+        Ok(peer) => Err(Refusal::new(
+            Reason::WrongNode,
+            format!("{} answers at the address of {node}", peer.node),
+        )),
         Err(refusal) => Err(refusal),
     };
     match admitted.and_then(|()| connection.verify_node(node)) {
@@ -83,7 +111,8 @@ async fn perform_handshake(shared: &Shared, node: NodeId, address: &str) -> Resu
     }
 }
 
-/// Sends frames until the connection closes. The other node only sends keepalives on this connection.
+/// Sends frames until the connection closes. The other node only sends keepalives on this
+/// connection.
 async fn send_until_closed(mut connection: PeerConnection, outbox: &Outbox) -> LinkFailure {
     let mut keepalive = keepalive_interval();
     loop {

@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 use super::frame::{FRAME_BYTES_MAX, Frame, PeerFrame, encode};
 use super::{LinkStatus, lock};
 
-/// Limits of the queue. If it is full, the oldest Raft messages are dropped, because a node that lags this far asks for
-/// missing entries anyway.
+/// Limits of the queue. If it is full, the oldest Raft messages are dropped, because a node that
+/// lags this far asks for missing entries anyway.
 const FRAMES_MAX: usize = 1_024;
 const BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
@@ -55,7 +55,11 @@ enum FrameKind {
 
 impl Outbox {
     pub(super) fn push(&self, frame: PeerFrame) -> SendOutcome {
-        let kind = if matches!(frame, PeerFrame::Raft(_)) { FrameKind::Raft } else { FrameKind::Other };
+        let kind = if matches!(frame, PeerFrame::Raft(_)) {
+            FrameKind::Raft
+        } else {
+            FrameKind::Other
+        };
         let mut queue = lock(&self.queue);
         if !queue.status.up {
             queue.status.dropped_frames = queue.status.dropped_frames.saturating_add(1);
@@ -93,8 +97,8 @@ impl Outbox {
         lock(&self.queue).status.up = true;
     }
 
-    /// Marks the connection as closed and drops all queued frames, because they would be outdated on the next
-    /// connection.
+    /// Marks the connection as closed and drops all queued frames, because they would be outdated
+    /// on the next connection.
     pub(super) fn close(&self) {
         let mut queue = lock(&self.queue);
         queue.status.up = false;
@@ -118,7 +122,11 @@ impl Queue {
     }
 
     fn drop_oldest(&mut self) {
-        let oldest_raft = self.frames.iter().position(|frame| frame.kind == FrameKind::Raft).unwrap_or(0);
+        let oldest_raft = self
+            .frames
+            .iter()
+            .position(|frame| frame.kind == FrameKind::Raft)
+            .unwrap_or(0);
         if let Some(removed) = self.frames.remove(oldest_raft) {
             self.bytes = self.bytes.saturating_sub(removed.bytes.len());
             self.status.dropped_frames = self.status.dropped_frames.saturating_add(1);
@@ -132,7 +140,10 @@ mod tests {
     use tanist_core::consensus::wire::RaftPeerMessage;
 
     fn raft(term: u64) -> PeerFrame {
-        PeerFrame::Raft(Box::new(RaftPeerMessage { term, ..RaftPeerMessage::default() }))
+        PeerFrame::Raft(Box::new(RaftPeerMessage {
+            term,
+            ..RaftPeerMessage::default()
+        }))
     }
 
     fn message() -> PeerFrame {
@@ -143,7 +154,13 @@ mod tests {
     fn frame_without_connection_is_dropped_and_counted() {
         let outbox = Outbox::default();
         assert_eq!(outbox.push(raft(1)), SendOutcome::NotConnected);
-        assert_eq!(outbox.status(), LinkStatus { dropped_frames: 1, ..LinkStatus::default() });
+        assert_eq!(
+            outbox.status(),
+            LinkStatus {
+                dropped_frames: 1,
+                ..LinkStatus::default()
+            }
+        );
     }
 
     #[tokio::test]
@@ -152,13 +169,24 @@ mod tests {
         outbox.open();
         assert_eq!(outbox.push(message()), SendOutcome::Queued);
         for term in 1..FRAMES_MAX {
-            assert_eq!(outbox.push(raft(u64::try_from(term).unwrap())), SendOutcome::Queued);
+            assert_eq!(
+                outbox.push(raft(u64::try_from(term).unwrap())),
+                SendOutcome::Queued
+            );
         }
         assert_eq!(outbox.push(raft(9_999)), SendOutcome::QueuedDroppingOlder);
         let frames = outbox.take().await;
         assert_eq!(frames.len(), FRAMES_MAX);
-        assert_eq!(frames[0], encode(Frame::Peer(message())), "other messages stay");
-        assert_eq!(frames[1], encode(Frame::Peer(raft(2))), "the first Raft message is dropped");
+        assert_eq!(
+            frames[0],
+            encode(Frame::Peer(message())),
+            "other messages stay"
+        );
+        assert_eq!(
+            frames[1],
+            encode(Frame::Peer(raft(2))),
+            "the first Raft message is dropped"
+        );
         assert_eq!(frames[FRAMES_MAX - 1], encode(Frame::Peer(raft(9_999))));
     }
 
@@ -181,7 +209,13 @@ mod tests {
         outbox.open();
         outbox.push(raft(1));
         outbox.close();
-        assert_eq!(outbox.status(), LinkStatus { dropped_frames: 1, ..LinkStatus::default() });
+        assert_eq!(
+            outbox.status(),
+            LinkStatus {
+                dropped_frames: 1,
+                ..LinkStatus::default()
+            }
+        );
         outbox.open();
         assert!(lock(&outbox.queue).take().is_empty());
     }

@@ -1,5 +1,5 @@
-//! Mutual TLS between nodes, also if they run on one machine. The operator's own CA signs the certificates, and each
-//! certificate has the DNS name `node-<id>`.
+//! Mutual TLS between nodes, also if they run on one machine. The operator's own CA signs the
+//! certificates, and each certificate has the DNS name `node-<id>`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,8 +29,8 @@ pub struct TlsFiles {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(
-        "cannot read {}, which the nodes need to recognise each other: create it with `tanist node certificates`, or correct \
-         `node.tls`", .path.display()
+        "cannot read {}, which the nodes need to recognise each other: create it with `tanist \
+         node certificates`, or correct `node.tls`", .path.display()
     )]
     Unreadable {
         path: PathBuf,
@@ -52,8 +52,15 @@ pub(super) struct LoadedTls {
 impl LoadedTls {
     /// Reads the files. Renewed certificates apply to the next connection.
     pub(super) fn renewed(files: TlsFiles) -> Result<Renewed<Self>, TlsError> {
-        let TlsFiles { ca, certificate, key } = &files;
-        Renewed::new(vec![ca.clone(), certificate.clone(), key.clone()], move || Self::new(&files))
+        let TlsFiles {
+            ca,
+            certificate,
+            key,
+        } = &files;
+        Renewed::new(
+            vec![ca.clone(), certificate.clone(), key.clone()],
+            move || Self::new(&files),
+        )
     }
 
     fn new(files: &TlsFiles) -> Result<Self, TlsError> {
@@ -63,9 +70,14 @@ impl LoadedTls {
         }
         let roots = Arc::new(roots);
         let chain = certificates(&files.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
-            .map_err(|_error| TlsError::NotPem { path: files.key.clone(), wanted: "private key" })?;
-        // Name the provider. The automatic choice fails if another part of the program links a second one.
+        let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|_error| {
+            TlsError::NotPem {
+                path: files.key.clone(),
+                wanted: "private key",
+            }
+        })?;
+        // Name the provider. The automatic choice fails if another part of the program links a
+        // second one.
         let provider = Arc::new(ring::default_provider());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
@@ -73,15 +85,19 @@ impl LoadedTls {
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build().map_err(unusable)?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
+            .build()
+            .map_err(unusable)?;
         let server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
             .map_err(unusable)?;
-        Ok(Self { connector: Arc::new(client).into(), acceptor: Arc::new(server).into() })
+        Ok(Self {
+            connector: Arc::new(client).into(),
+            acceptor: Arc::new(server).into(),
+        })
     }
 }
 
@@ -97,19 +113,36 @@ pub(super) fn server_name(node: NodeId) -> Result<ServerName<'static>, String> {
 /// Returns whether a certificate belongs to this node. The signature must have been checked before.
 pub(super) fn names_node(certificate: &CertificateDer<'_>, node: NodeId) -> bool {
     let expected = certificate_name(node);
-    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return false };
-    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
-    names.value.general_names.iter().any(|name| matches!(name, GeneralName::DNSName(actual) if *actual == expected))
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else {
+        return false;
+    };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else {
+        return false;
+    };
+    names
+        .value
+        .general_names
+        .iter()
+        .any(|name| matches!(name, GeneralName::DNSName(actual) if *actual == expected))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let not_pem = || TlsError::NotPem { path: path.to_owned(), wanted: "certificate" };
+    let not_pem = || TlsError::NotPem {
+        path: path.to_owned(),
+        wanted: "certificate",
+    };
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
-    certificates.ok().filter(|certificates| !certificates.is_empty()).ok_or_else(not_pem)
+    certificates
+        .ok()
+        .filter(|certificates| !certificates.is_empty())
+        .ok_or_else(not_pem)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Unreadable { path: path.to_owned(), source })
+    fs::read(path).map_err(|source| TlsError::Unreadable {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> TlsError {

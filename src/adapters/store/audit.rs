@@ -1,11 +1,13 @@
-//! The audit store: a copy of all records in sled, which can always be rebuilt from the Raft log or from another node.
+//! The audit store: a copy of all records in sled, which can always be rebuilt from the Raft log or
+//! from another node.
 //!
-//! The store is checked completely when it is opened. If it is damaged, or lacks records that redb knows to be stored,
-//! its folder is moved away and replaced by an empty store. [`OpenedStore`] reports this, and the caller appends the
-//! records again.
+//! The store is checked completely when it is opened. If it is damaged, or lacks records that redb
+//! knows to be stored, its folder is moved away and replaced by an empty store. [`OpenedStore`]
+//! reports this, and the caller appends the records again.
 //!
-//! A record counts as stored only after [`AuditStore::checkpoint`] has returned a head at or after it *and* the caller
-//! has written this head to redb. Only then may the record be deleted from the Raft log.
+//! A record counts as stored only after [`AuditStore::checkpoint`] has returned a head at or after
+//! it *and* the caller has written this head to redb. Only then may the record be deleted from the
+//! Raft log.
 
 mod engine;
 mod error;
@@ -54,7 +56,8 @@ pub struct AuditOptions {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewRecord {
     pub link: ChainedRecord,
-    /// The keys for finding the record. Derive them from its bytes; do not accept them from another node.
+    /// The keys for finding the record. Derive them from its bytes; do not accept them from another
+    /// node.
     pub keys: IndexKeys,
 }
 
@@ -64,7 +67,8 @@ pub enum StoreCondition {
     Created,
     /// The store is complete.
     Intact,
-    /// The store was damaged. It was moved away, and an empty one was created. An operator must be told.
+    /// The store was damaged. It was moved away, and an empty one was created. An operator must be
+    /// told.
     Quarantined { moved_to: PathBuf, why: String },
 }
 
@@ -79,7 +83,11 @@ pub struct OpenedStore {
 
 impl OpenedStore {
     fn new(head: ChainHead, expected: ChainHead, condition: StoreCondition) -> Self {
-        Self { head, missing_records: expected.index.0.saturating_sub(head.index.0), condition }
+        Self {
+            head,
+            missing_records: expected.index.0.saturating_sub(head.index.0),
+            condition,
+        }
     }
 }
 
@@ -87,14 +95,25 @@ impl fmt::Display for OpenedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.condition {
             StoreCondition::Created => write!(f, "created an audit log")?,
-            StoreCondition::Intact => write!(f, "the audit log is complete with {} records", self.head.index)?,
+            StoreCondition::Intact => write!(
+                f,
+                "the audit log is complete with {} records",
+                self.head.index
+            )?,
             StoreCondition::Quarantined { moved_to, why } => {
-                write!(f, "the audit log was DAMAGED ({why}), moved to {} and started again", moved_to.display())?;
+                write!(
+                    f,
+                    "the audit log was DAMAGED ({why}), moved to {} and started again",
+                    moved_to.display()
+                )?;
             }
         }
         match self.missing_records {
             0 => Ok(()),
-            missing => write!(f, "; {missing} records must be restored from the Raft log or another node"),
+            missing => write!(
+                f,
+                "; {missing} records must be restored from the Raft log or another node"
+            ),
         }
     }
 }
@@ -119,7 +138,10 @@ impl AuditStore {
     }
 
     /// Starts the thread of the store and opens the store.
-    pub async fn open(options: AuditOptions, expected: ChainHead) -> Result<(Self, OpenedStore), OpenError> {
+    pub async fn open(
+        options: AuditOptions,
+        expected: ChainHead,
+    ) -> Result<(Self, OpenedStore), OpenError> {
         let store = Self::new(options);
         let opened = store.reopen(expected).await?;
         Ok((store, opened))
@@ -127,11 +149,12 @@ impl AuditStore {
 
     /// Returns the last record in the store, even if it is not synced yet.
     pub async fn head(&self) -> Result<ChainHead, AuditError> {
-        self.call(|service| service.with(|history| Ok(history.head()))).await
+        self.call(|service| service.with(|history| Ok(history.head())))
+            .await
     }
 
-    /// Appends records in order and returns the new head. Skips records that are already stored, so a request can be
-    /// repeated.
+    /// Appends records in order and returns the new head. Skips records that are already stored, so
+    /// a request can be repeated.
     ///
     /// If a record is refused, the records before it may have been appended.
     pub async fn append(&self, records: Vec<NewRecord>) -> Result<ChainHead, AuditError> {
@@ -140,23 +163,29 @@ impl AuditStore {
 
     /// Syncs everything that was appended and returns the head that may now be written to redb.
     pub async fn checkpoint(&self) -> Result<ChainHead, AuditError> {
-        self.call(|service| service.with(|history| history.sync())).await
+        self.call(|service| service.with(|history| history.sync()))
+            .await
     }
 
     pub async fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, AuditError> {
-        self.call(move |service| service.with(|history| history.get(index))).await
+        self.call(move |service| service.with(|history| history.get(index)))
+            .await
     }
 
     /// Returns one page of the records that match a query.
     pub async fn find(&self, query: AuditQuery) -> Result<RecordsPage, AuditError> {
-        self.call(move |service| service.with(|history| history.find(&query))).await
+        self.call(move |service| service.with(|history| history.find(&query)))
+            .await
     }
 
-    /// Reads the whole history and checks that it is an unbroken chain. Otherwise returns the first wrong record.
+    /// Reads the whole history and checks that it is an unbroken chain. Otherwise returns the first
+    /// wrong record.
     pub async fn verify(&self) -> Result<ChainCheck, AuditError> {
         let mut head = ChainHead::GENESIS;
         loop {
-            let page = self.find(AuditQuery::range(head.next_index(), PageLimit::MAX)).await?;
+            let page = self
+                .find(AuditQuery::range(head.next_index(), PageLimit::MAX))
+                .await?;
             match verify(head, page.links) {
                 ChainCheck::Intact(next) if page.more => head = next,
                 done @ (ChainCheck::Intact(_) | ChainCheck::Broken { .. }) => return Ok(done),
@@ -168,19 +197,28 @@ impl AuditStore {
         Export::new(self.clone(), &self.options.identity.cluster, after)
     }
 
-    /// Opens the store and checks it against the head that redb has stored, or [`ChainHead::GENESIS`] if there is none.
-    /// Closes it first if it is open.
+    /// Opens the store and checks it against the head that redb has stored, or
+    /// [`ChainHead::GENESIS`] if there is none. Closes it first if it is open.
     ///
-    /// This reads the whole history, about 50,000 records of 1 KiB per second. Other requests wait meanwhile. A damaged
-    /// store is not an error: see [`StoreCondition::Quarantined`]. After an error, or after [`AuditError::Down`], this can
-    /// be repeated.
+    /// This reads the whole history, about 50,000 records of 1 KiB per second. Other requests wait
+    /// meanwhile. A damaged store is not an error: see [`StoreCondition::Quarantined`]. After an
+    /// error, or after [`AuditError::Down`], this can be repeated.
     pub async fn reopen(&self, expected: ChainHead) -> Result<OpenedStore, OpenError> {
-        self.run(move |service| service.reopen(expected)).await.unwrap_or(Err(OpenError::Stopped))
+        self.run(move |service| service.reopen(expected))
+            .await
+            .unwrap_or(Err(OpenError::Stopped))
     }
 
-    /// Moves the store away although it can be opened, because its history is wrong, and creates an empty one.
-    pub async fn quarantine(&self, why: String, expected: ChainHead) -> Result<OpenedStore, OpenError> {
-        self.run(move |service| service.start_empty(&why, expected)).await.unwrap_or(Err(OpenError::Stopped))
+    /// Moves the store away although it can be opened, because its history is wrong, and creates an
+    /// empty one.
+    pub async fn quarantine(
+        &self,
+        why: String,
+        expected: ChainHead,
+    ) -> Result<OpenedStore, OpenError> {
+        self.run(move |service| service.start_empty(&why, expected))
+            .await
+            .unwrap_or(Err(OpenError::Stopped))
     }
 
     /// Stops the thread and waits until the folder can be used again. Other handles then return
@@ -208,7 +246,10 @@ impl AuditStore {
     }
 
     /// Runs an operation on the thread of the store. Returns `None` if the thread has ended.
-    async fn run<T: Send + 'static>(&self, operation: impl FnOnce(&mut Service) -> T + Send + 'static) -> Option<T> {
+    async fn run<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce(&mut Service) -> T + Send + 'static,
+    ) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         let job: Job = Box::new(move |service| {
             // The caller may have stopped waiting.

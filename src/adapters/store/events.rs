@@ -1,7 +1,8 @@
 //! The changes of the Kafka cluster that this node has seen, as plain NDJSON files.
 //!
-//! Each UTC day begins a new file, and so does a file that has grown too large. Names begin with the time of the first
-//! event. Nothing depends on these files: if the disk is full, events are lost, and unreadable lines are skipped.
+//! Each UTC day begins a new file, and so does a file that has grown too large. Names begin with
+//! the time of the first event. Nothing depends on these files: if the disk is full, events are
+//! lost, and unreadable lines are skipped.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
@@ -13,7 +14,8 @@ use jiff::tz::TimeZone;
 use tanist_core::monitor::events::ClusterState;
 use tanist_model::operator::event::ClusterEvent;
 
-/// The oldest file is deleted when all files together are too large. So a single file must be much smaller.
+/// The oldest file is deleted when all files together are too large. So a single file must be much
+/// smaller.
 const FILES_MIN: u64 = 10;
 
 const EXTENSION: &str = "ndjson";
@@ -44,31 +46,50 @@ impl EventFiles {
 
     /// Appends events, and deletes old files.
     pub fn append(&self, events: &[ClusterEvent]) -> io::Result<()> {
-        let Some(now_ms) = events.first().map(|event| event.wall_ms) else { return Ok(()) };
+        let Some(now_ms) = events.first().map(|event| event.wall_ms) else {
+            return Ok(());
+        };
         std::fs::create_dir_all(&self.dir)?;
         let files = self.files()?;
         self.delete_old(&files);
-        let is_current =
-            |file: &&EventFile| day(file.first_ms) == day(now_ms) && file.bytes < self.bytes_max / FILES_MIN;
+        let is_current = |file: &&EventFile| {
+            day(file.first_ms) == day(now_ms) && file.bytes < self.bytes_max / FILES_MIN
+        };
         let path = match files.last().filter(is_current) {
             Some(file) => file.path.clone(),
             None => self.dir.join(format!("{}.{EXTENSION}", file_name(now_ms))),
         };
         // If the last write was incomplete, the line break ends its line.
-        let mut lines = if path.exists() && !ends_with_line_break(&path)? { b"\n".to_vec() } else { Vec::new() };
+        let mut lines = if path.exists() && !ends_with_line_break(&path)? {
+            b"\n".to_vec()
+        } else {
+            Vec::new()
+        };
         for event in events {
             serde_json::to_writer(&mut lines, event)?;
             lines.push(b'\n');
         }
-        File::options().create(true).append(true).open(path)?.write_all(&lines)
+        File::options()
+            .create(true)
+            .append(true)
+            .open(path)?
+            .write_all(&lines)
     }
 
-    /// Passes all events since `from_ms` to `take`, in their order. Returns the time of the oldest event that this node
-    /// has.
-    pub fn read(&self, from_ms: u64, mut take: impl FnMut(ClusterEvent)) -> io::Result<Option<u64>> {
+    /// Passes all events since `from_ms` to `take`, in their order. Returns the time of the oldest
+    /// event that this node has.
+    pub fn read(
+        &self,
+        from_ms: u64,
+        mut take: impl FnMut(ClusterEvent),
+    ) -> io::Result<Option<u64>> {
         let files = self.files()?;
-        // A file may contain newer events than its name says, but none that are newer than the next file.
-        let first = files.iter().rposition(|file| file.first_ms <= from_ms).unwrap_or(0);
+        // A file may contain newer events than its name says, but none that are newer than the next
+        // file.
+        let first = files
+            .iter()
+            .rposition(|file| file.first_ms <= from_ms)
+            .unwrap_or(0);
         for file in files.iter().skip(first) {
             for line in BufReader::new(File::open(&file.path)?).split(b'\n') {
                 if let Ok(event) = serde_json::from_slice::<ClusterEvent>(&line?)
@@ -105,7 +126,11 @@ impl EventFiles {
             let entry = entry?;
             let path = entry.path();
             if let Some(first_ms) = first_event_ms(&path) {
-                files.push(EventFile { path, first_ms, bytes: entry.metadata()?.len() });
+                files.push(EventFile {
+                    path,
+                    first_ms,
+                    bytes: entry.metadata()?.len(),
+                });
             }
         }
         files.sort_by_key(|file| file.first_ms);
@@ -131,7 +156,10 @@ fn day(wall_ms: u64) -> u64 {
 }
 
 fn file_name(wall_ms: u64) -> String {
-    let at = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    let at = i64::try_from(wall_ms)
+        .ok()
+        .and_then(|ms| Timestamp::from_millisecond(ms).ok())
+        .unwrap_or_default();
     at.strftime("%Y-%m-%dT%H-%M-%S%.3f").to_string()
 }
 
@@ -140,8 +168,15 @@ fn first_event_ms(path: &Path) -> Option<u64> {
     if path.extension()? != EXTENSION {
         return None;
     }
-    let at = jiff::civil::DateTime::strptime("%Y-%m-%dT%H-%M-%S%.3f", path.file_stem()?.to_str()?).ok()?;
-    u64::try_from(at.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp().as_millisecond()).ok()
+    let at = jiff::civil::DateTime::strptime("%Y-%m-%dT%H-%M-%S%.3f", path.file_stem()?.to_str()?)
+        .ok()?;
+    u64::try_from(
+        at.to_zoned_datetime(TimeZone::UTC)
+            .ok()?
+            .timestamp()
+            .as_millisecond(),
+    )
+    .ok()
 }
 
 fn ends_with_line_break(path: &Path) -> io::Result<bool> {
@@ -171,12 +206,19 @@ mod tests {
     }
 
     fn event(wall_ms: u64) -> ClusterEvent {
-        ClusterEvent { wall_ms, change: ClusterChange::BrokerEnded { broker: BrokerId(2) } }
+        ClusterEvent {
+            wall_ms,
+            change: ClusterChange::BrokerEnded {
+                broker: BrokerId(2),
+            },
+        }
     }
 
     fn times(files: &EventFiles, from_ms: u64) -> Vec<u64> {
         let mut times = Vec::new();
-        files.read(from_ms, |event| times.push(event.wall_ms)).unwrap();
+        files
+            .read(from_ms, |event| times.push(event.wall_ms))
+            .unwrap();
         times
     }
 
@@ -186,7 +228,9 @@ mod tests {
         let files = files(&dir, 1 << 30);
         assert_eq!(files.read(0, |_| ()).unwrap(), None);
         for hour in 0..40 * 24 {
-            files.append(&[event(START_MS + hour * DAY_MS / 24)]).unwrap();
+            files
+                .append(&[event(START_MS + hour * DAY_MS / 24)])
+                .unwrap();
         }
         let all = times(&files, 0);
         assert_eq!(all.len(), 40 * 24);
@@ -202,8 +246,10 @@ mod tests {
         for second in 0..1_000 {
             files.append(&[event(START_MS + 1000 * second)]).unwrap();
         }
-        let bytes: u64 =
-            std::fs::read_dir(files.dir()).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
+        let bytes: u64 = std::fs::read_dir(files.dir())
+            .unwrap()
+            .map(|entry| entry.unwrap().metadata().unwrap().len())
+            .sum();
         assert!((8_000..11_100).contains(&bytes), "{bytes}");
         assert_eq!(*times(&files, 0).last().unwrap(), START_MS + 999_000);
     }
@@ -212,8 +258,15 @@ mod tests {
     fn incomplete_line_loses_only_its_own_event() {
         let dir = tempfile::tempdir().unwrap();
         let files = files(&dir, 1 << 30);
-        files.append(&[event(START_MS), event(START_MS + 1)]).unwrap();
-        let path = std::fs::read_dir(files.dir()).unwrap().next().unwrap().unwrap().path();
+        files
+            .append(&[event(START_MS), event(START_MS + 1)])
+            .unwrap();
+        let path = std::fs::read_dir(files.dir())
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap()
+            .path();
         let text = std::fs::read(&path).unwrap();
         std::fs::write(&path, &text[..text.len() - 5]).unwrap();
         files.append(&[event(START_MS + 2)]).unwrap();

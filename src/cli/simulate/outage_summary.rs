@@ -1,4 +1,5 @@
-//! The summary above the timeline of a simulation: how long partitions refused writes with Tanist and with Kafka alone, and what was lost.
+//! The summary above the timeline of a simulation: how long partitions refused writes with Tanist
+//! and with Kafka alone, and what was lost.
 
 use std::time::Duration;
 
@@ -19,7 +20,11 @@ pub(super) fn text(compared: &Comparison) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).force_no_tty();
     table.set_header(["", "with Tanist", "Kafka alone", "saved"]);
-    table.add_rows(outage_rows("partitions without a leader", &with.leaderless, &alone.leaderless));
+    table.add_rows(outage_rows(
+        "partitions without a leader",
+        &with.leaderless,
+        &alone.leaderless,
+    ));
     table.add_rows(outage_rows(
         "partitions that refused acks=all writes",
         &with.acks_all_unavailable,
@@ -47,26 +52,51 @@ pub(super) fn text(compared: &Comparison) -> String {
 fn outage_rows(what: &str, with: &Outage, alone: &Outage) -> Vec<SummaryRow> {
     let mut rows = vec![count_row(what, with.partitions, alone.partitions)];
     if with.partitions.max(alone.partitions) != 0 {
-        rows.push(duration_row("  longest outage", with.longest, alone.longest));
-        rows.push(duration_row("  all outages together", with.total, alone.total));
+        rows.push(duration_row(
+            "  longest outage",
+            with.longest,
+            alone.longest,
+        ));
+        rows.push(duration_row(
+            "  all outages together",
+            with.total,
+            alone.total,
+        ));
     }
     if with.ongoing.max(alone.ongoing) != 0 {
-        rows.push(count_row("  still out at the end", with.ongoing, alone.ongoing));
+        rows.push(count_row(
+            "  still out at the end",
+            with.ongoing,
+            alone.ongoing,
+        ));
     }
     rows
 }
 
 fn record_rows(with: &OutageSummary, alone: &OutageSummary) -> [SummaryRow; 2] {
     let more = difference(with.acknowledged_records, alone.acknowledged_records);
-    let (here, there) = (grouped(with.acknowledged_records), grouped(alone.acknowledged_records));
+    let (here, there) = (
+        grouped(with.acknowledged_records),
+        grouped(alone.acknowledged_records),
+    );
     [
-        ["acknowledged acks=all records".to_owned(), here, there, signed(more)],
+        [
+            "acknowledged acks=all records".to_owned(),
+            here,
+            there,
+            signed(more),
+        ],
         count_row("  lost", with.lost_records, alone.lost_records),
     ]
 }
 
 fn count_row(what: &str, with: u64, alone: u64) -> SummaryRow {
-    [what.to_owned(), grouped(with), grouped(alone), signed(difference(alone, with))]
+    [
+        what.to_owned(),
+        grouped(with),
+        grouped(alone),
+        signed(difference(alone, with)),
+    ]
 }
 
 fn duration_row(what: &str, with: Duration, alone: Duration) -> SummaryRow {
@@ -83,15 +113,31 @@ fn result(compared: &Comparison) -> String {
     let (with, alone) = (&compared.with_tanist, &compared.kafka_alone);
     let worst = |what: &str, with: &Outage, alone: &Outage| {
         let longest = (seconds(with.longest), seconds(alone.longest));
-        format!("{what} for at most {} (Kafka alone: {})", longest.0, longest.1)
+        format!(
+            "{what} for at most {} (Kafka alone: {})",
+            longest.0, longest.1
+        )
     };
-    let mut text = if with.acks_all_unavailable.partitions.max(alone.acks_all_unavailable.partitions) == 0 {
+    let mut text = if with
+        .acks_all_unavailable
+        .partitions
+        .max(alone.acks_all_unavailable.partitions)
+        == 0
+    {
         "No partition refused writes.".to_owned()
     } else {
         format!(
             "{}, and {}.",
-            worst("A partition had no leader", &with.leaderless, &alone.leaderless),
-            worst("refused acks=all writes", &with.acks_all_unavailable, &alone.acks_all_unavailable)
+            worst(
+                "A partition had no leader",
+                &with.leaderless,
+                &alone.leaderless
+            ),
+            worst(
+                "refused acks=all writes",
+                &with.acks_all_unavailable,
+                &alone.acks_all_unavailable
+            )
         )
     };
     if compared.settings.writes != 0 {
@@ -104,25 +150,37 @@ fn result(compared: &Comparison) -> String {
 }
 
 fn notes(compared: &Comparison) -> Vec<String> {
-    let mut alone = "\"Kafka alone\" has the same faults at the same times, but no Tanist".to_owned();
+    let mut alone =
+        "\"Kafka alone\" has the same faults at the same times, but no Tanist".to_owned();
     if compared.operator_requests != 0 || compared.settings.operator_interval.is_some() {
         alone.push_str(" and no operator");
     }
-    let mut notes = vec![format!("{alone}. Times are exact to {} ms.", compared.with_tanist.resolution.as_millis())];
+    let mut notes = vec![format!(
+        "{alone}. Times are exact to {} ms.",
+        compared.with_tanist.resolution.as_millis()
+    )];
     if compared.settings.writes == 0 {
         notes.push(
-            "No client writes in this scenario. To check for lost records, add writes=20 to its first line.".to_owned(),
+            "No client writes in this scenario. To check for lost records, add writes=20 to its \
+             first line."
+                .to_owned(),
         );
     }
     if compared.settings.mode == Mode::Observe {
-        notes.push("Tanist changes nothing in this scenario, because its mode is observe.".to_owned());
+        notes.push(
+            "Tanist changes nothing in this scenario, because its mode is observe.".to_owned(),
+        );
     }
     notes
 }
 
 /// Returns the summary as JSON, without records if no client writes.
 pub(super) fn json(compared: &Comparison) -> Value {
-    let (with, alone, writes) = (&compared.with_tanist, &compared.kafka_alone, compared.settings.writes);
+    let (with, alone, writes) = (
+        &compared.with_tanist,
+        &compared.kafka_alone,
+        compared.settings.writes,
+    );
     json!({
         "resolution_ms": millis(with.resolution),
         "writes_per_s": writes,
@@ -170,7 +228,11 @@ fn difference(one: u64, other: u64) -> i64 {
 }
 
 fn signed(number: i64) -> String {
-    format!("{}{}", if number < 0 { "-" } else { "" }, grouped(number.unsigned_abs()))
+    format!(
+        "{}{}",
+        if number < 0 { "-" } else { "" },
+        grouped(number.unsigned_abs())
+    )
 }
 
 fn seconds(span: Duration) -> String {
@@ -196,8 +258,16 @@ mod tests {
     use tanist_sim::scenario::WorldSettings;
 
     fn outage_of(partitions: u64, longest_ms: u64, together_ms: u64, lasting: u64) -> Outage {
-        let (longest, together) = (Duration::from_millis(longest_ms), Duration::from_millis(together_ms));
-        Outage { partitions, longest, total: together, ongoing: lasting }
+        let (longest, together) = (
+            Duration::from_millis(longest_ms),
+            Duration::from_millis(together_ms),
+        );
+        Outage {
+            partitions,
+            longest,
+            total: together,
+            ongoing: lasting,
+        }
     }
 
     fn compared(setting: WorldSettings) -> Comparison {
@@ -216,20 +286,31 @@ mod tests {
             lost_records: 7,
             resolution,
         };
-        Comparison { settings: setting, operator_requests: 0, with_tanist, kafka_alone }
+        Comparison {
+            settings: setting,
+            operator_requests: 0,
+            with_tanist,
+            kafka_alone,
+        }
     }
 
     /// Returns the lines with single spaces, because the widths of the columns do not matter.
     fn words(text: &str) -> Vec<String> {
-        text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+        text.lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect()
     }
 
     #[test]
     fn summary_compares_tanist_with_kafka_alone() {
-        let text = text(&compared(WorldSettings { writes: 20, ..WorldSettings::default() }));
+        let text = text(&compared(WorldSettings {
+            writes: 20,
+            ..WorldSettings::default()
+        }));
         let expected = [
-            "A partition had no leader for at most 0.105 s (Kafka alone: 9.381 s), and refused acks=all writes for at \
-             most 9.400 s (Kafka alone: 9.390 s). No acknowledged record was lost.",
+            "A partition had no leader for at most 0.105 s (Kafka alone: 9.381 s), and refused \
+             acks=all writes for at most 9.400 s (Kafka alone: 9.390 s). No acknowledged record \
+             was lost.",
             "",
             "with Tanist Kafka alone saved",
             "partitions without a leader 2 2 0",
@@ -242,7 +323,8 @@ mod tests {
             "still out at the end 0 1 1",
             "acknowledged acks=all records 12,000 11,000 1,000",
             "lost 0 7 7",
-            "\"Kafka alone\" has the same faults at the same times, but no Tanist. Times are exact to 1 ms.",
+            "\"Kafka alone\" has the same faults at the same times, but no Tanist. Times are \
+             exact to 1 ms.",
         ];
         assert_eq!(words(&text), expected, "{text}");
     }
@@ -250,8 +332,16 @@ mod tests {
     #[test]
     fn note_mentions_operators_only_if_there_were_requests() {
         let mentions_operator = |operator_requests, operator_interval| {
-            let settings = WorldSettings { writes: 20, operator_interval, ..WorldSettings::default() };
-            text(&Comparison { operator_requests, ..compared(settings) }).contains("but no Tanist and no operator.")
+            let settings = WorldSettings {
+                writes: 20,
+                operator_interval,
+                ..WorldSettings::default()
+            };
+            text(&Comparison {
+                operator_requests,
+                ..compared(settings)
+            })
+            .contains("but no Tanist and no operator.")
         };
         assert!(!mentions_operator(0, None));
         assert!(mentions_operator(0, Some(Duration::from_secs(40))));
@@ -261,17 +351,26 @@ mod tests {
     #[test]
     fn summary_without_writes_does_not_count_lost_records() {
         let text = text(&compared(WorldSettings::default()));
-        assert!(text.contains("add writes=20") && !text.contains("was lost"), "{text}");
+        assert!(
+            text.contains("add writes=20") && !text.contains("was lost"),
+            "{text}"
+        );
         let value = json(&compared(WorldSettings::default()));
         assert_eq!(
-            (&value["with_tanist"]["lost_records"], &value["saved"]["lost_records"]),
+            (
+                &value["with_tanist"]["lost_records"],
+                &value["saved"]["lost_records"]
+            ),
             (&Value::Null, &Value::Null)
         );
     }
 
     #[test]
     fn json_summary_contains_outages_and_record_counts() {
-        let value = json(&compared(WorldSettings { writes: 20, ..WorldSettings::default() }));
+        let value = json(&compared(WorldSettings {
+            writes: 20,
+            ..WorldSettings::default()
+        }));
         assert_eq!(value["kafka_alone"]["without_leader"]["longest_ms"], 9_381);
         assert_eq!(value["saved"]["without_leader"]["longest_ms"], 9_276);
         assert_eq!(value["saved"]["without_acks_all"]["longest_ms"], -10);

@@ -2,7 +2,8 @@
 
 use tanist_text::{Part, Text};
 
-/// A command that a tool replaces: its words, the tool, and how the words after it become arguments.
+/// A command that a tool replaces: its words, the tool, and how the words after it become
+/// arguments.
 struct ToolCommand {
     command: &'static str,
     tool: &'static str,
@@ -22,7 +23,11 @@ enum Argument {
 }
 
 const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> ToolCommand {
-    ToolCommand { command, tool, argument }
+    ToolCommand {
+        command,
+        tool,
+        argument,
+    }
 }
 
 /// Longer commands come before their beginnings.
@@ -34,11 +39,31 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
     tool("events", "events", Argument::None),
     tool("groups", "groups", Argument::Rest("name")),
     tool("report", "report", Argument::None),
-    tool("partitions --offline", "partitions", Argument::Fixed("problem", "offline")),
-    tool("partitions --under-min-isr", "partitions", Argument::Fixed("problem", "under_min_isr")),
-    tool("partitions --at-min-isr", "partitions", Argument::Fixed("problem", "at_min_isr")),
-    tool("partitions --under-replicated", "partitions", Argument::Fixed("problem", "under_replicated")),
-    tool("partitions --lagging", "partitions", Argument::Fixed("problem", "lagging")),
+    tool(
+        "partitions --offline",
+        "partitions",
+        Argument::Fixed("problem", "offline"),
+    ),
+    tool(
+        "partitions --under-min-isr",
+        "partitions",
+        Argument::Fixed("problem", "under_min_isr"),
+    ),
+    tool(
+        "partitions --at-min-isr",
+        "partitions",
+        Argument::Fixed("problem", "at_min_isr"),
+    ),
+    tool(
+        "partitions --under-replicated",
+        "partitions",
+        Argument::Fixed("problem", "under_replicated"),
+    ),
+    tool(
+        "partitions --lagging",
+        "partitions",
+        Argument::Fixed("problem", "lagging"),
+    ),
     tool("partitions", "partitions", Argument::None),
     tool("restart-check", "restart_check", Argument::Rest("broker")),
     tool("whatif", "whatif", Argument::WhatIf),
@@ -47,14 +72,30 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
     tool("why", "why", Argument::Rest("question")),
     tool("change list", "changes", Argument::None),
     tool("change show", "changes", Argument::Rest("change")),
-    tool("change replicas", "suggest_change", Argument::Whole("change")),
-    tool("change partitions", "suggest_change", Argument::Whole("change")),
+    tool(
+        "change replicas",
+        "suggest_change",
+        Argument::Whole("change"),
+    ),
+    tool(
+        "change partitions",
+        "suggest_change",
+        Argument::Whole("change"),
+    ),
     tool("change config", "suggest_change", Argument::Whole("change")),
-    tool("change balance", "suggest_change", Argument::Whole("change")),
+    tool(
+        "change balance",
+        "suggest_change",
+        Argument::Whole("change"),
+    ),
     tool("change drain", "suggest_change", Argument::Whole("change")),
     tool("change return", "suggest_change", Argument::Whole("change")),
     tool("change demote", "suggest_change", Argument::Whole("change")),
-    tool("change promote", "suggest_change", Argument::Whole("change")),
+    tool(
+        "change promote",
+        "suggest_change",
+        Argument::Whole("change"),
+    ),
     tool("change undo", "suggest_change", Argument::Whole("change")),
 ];
 
@@ -62,7 +103,9 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
 pub(super) fn name_tools(text: &Text) -> String {
     let write = |part: &Part| match part {
         Part::Words(words) => words.clone(),
-        Part::Action(action) => tool_call(&action.command).unwrap_or_else(|| action.command.clone()),
+        Part::Action(action) => {
+            tool_call(&action.command).unwrap_or_else(|| action.command.clone())
+        }
     };
     text.unquoted_parts().iter().map(write).collect()
 }
@@ -80,7 +123,11 @@ fn tool_call(command: &str) -> Option<String> {
         Argument::Rest(name) => call(name, &values.trim().replace("--", "")),
         Argument::WhatIf => {
             let (failed, fault) = values.split_once("--fault").unwrap_or((values, "crash"));
-            let failed = failed.split_whitespace().filter(|word| !word.starts_with("--")).collect::<Vec<_>>().join(",");
+            let failed = failed
+                .split_whitespace()
+                .filter(|word| !word.starts_with("--"))
+                .collect::<Vec<_>>()
+                .join(",");
             format!("whatif(failed={failed:?}, fault={:?})", fault.trim())
         }
         Argument::Whole(name) => call(name, words.strip_prefix("change ").unwrap_or(words)),
@@ -95,11 +142,23 @@ mod tests {
     #[test]
     fn commands_become_tools() {
         let cases = [
-            ("tanist why inc-5 --details", "why(question=\"inc-5 details\")"),
+            (
+                "tanist why inc-5 --details",
+                "why(question=\"inc-5 details\")",
+            ),
             ("tanist status", "status"),
-            ("tanist partitions --offline", "partitions(problem=\"offline\")"),
-            ("tanist change balance --leaders", "suggest_change(change=\"balance --leaders\")"),
-            ("tanist whatif b1 rack:a --fault hang", "whatif(failed=\"b1,rack:a\", fault=\"hang\")"),
+            (
+                "tanist partitions --offline",
+                "partitions(problem=\"offline\")",
+            ),
+            (
+                "tanist change balance --leaders",
+                "suggest_change(change=\"balance --leaders\")",
+            ),
+            (
+                "tanist whatif b1 rack:a --fault hang",
+                "whatif(failed=\"b1,rack:a\", fault=\"hang\")",
+            ),
             // People approve, not assistants.
             ("tanist approve chg-31", "tanist approve chg-31"),
         ];

@@ -38,8 +38,8 @@ pub(super) struct Password {
     pub(super) value: String,
 }
 
-/// Reads a file in any of the formats. `key` is the property with its path. Only in JKS files can a private key have a
-/// password of its own.
+/// Reads a file in any of the formats. `key` is the property with its path. Only in JKS files can a
+/// private key have a password of its own.
 pub(super) fn read_store(
     key: &str,
     path: &str,
@@ -49,49 +49,88 @@ pub(super) fn read_store(
     wanted: Wanted,
 ) -> Result<Vec<Block>, String> {
     let refused = |error: &dyn Display, password: &Password| {
-        format!("cannot open {path} ({error}): correct {}", password.property)
+        format!(
+            "cannot open {path} ({error}): correct {}",
+            password.property
+        )
     };
     if content.starts_with(&JKS) {
-        let store = open_jks(content, &password.value).map_err(|error| refused(&error, password))?;
-        jks_blocks(&store, &key_password.value, wanted).map_err(|error| refused(&error, key_password))
+        let store =
+            open_jks(content, &password.value).map_err(|error| refused(&error, password))?;
+        jks_blocks(&store, &key_password.value, wanted)
+            .map_err(|error| refused(&error, key_password))
     } else if content.starts_with(&JCEKS) {
         Err(format!(
-            "{path} has Java's format JCEKS, which Tanist cannot read: convert it with `keytool -importkeystore \
-             -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, and set {key} to {path}.p12"
+            "{path} has Java's format JCEKS, which Tanist cannot read: convert it with `keytool \
+             -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, \
+             and set {key} to {path}.p12"
         ))
     } else if content.windows(11).any(|text| text == b"-----BEGIN ") {
         Ok(parse_pem(&String::from_utf8_lossy(content)))
     } else if content.first() == Some(&ASN1_SEQUENCE) {
-        let open = if wanted == Wanted::TrustedCertificates { trusted_certificates } else { key_with_certificates };
+        let open = if wanted == Wanted::TrustedCertificates {
+            trusted_certificates
+        } else {
+            key_with_certificates
+        };
         open(content, &password.value).map_err(|error| refused(&error, password))
     } else {
-        Err(format!("{path} is not a PEM, PKCS12 or JKS file: correct {key}"))
+        Err(format!(
+            "{path} is not a PEM, PKCS12 or JKS file: correct {key}"
+        ))
     }
 }
 
 fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, String> {
-    let mut store = jks::KeyStore::with_options(jks::KeyStoreOptions { ordered_aliases: true, ..Default::default() });
+    let mut store = jks::KeyStore::with_options(jks::KeyStoreOptions {
+        ordered_aliases: true,
+        ..Default::default()
+    });
     match store.load(content, password.as_bytes()) {
-        // The password only protects a checksum at the end. Without one, Java does not check it either.
+        // The password only protects a checksum at the end. Without one, Java does not check it
+        // either.
         Err(KeyStoreError::InvalidDigest) if password.is_empty() => Ok(store),
         loaded => loaded.map(|()| store).map_err(jks_problem),
     }
 }
 
 /// Like Java, trusts the certificate of a private key too.
-fn jks_blocks(store: &jks::KeyStore, key_password: &str, wanted: Wanted) -> Result<Vec<Block>, String> {
+fn jks_blocks(
+    store: &jks::KeyStore,
+    key_password: &str,
+    wanted: Wanted,
+) -> Result<Vec<Block>, String> {
     let block = |certificate: &jks::Certificate| Block::new(CERTIFICATE, &certificate.content);
     let aliases = store.aliases();
     if wanted == Wanted::TrustedCertificates {
-        let trusted = aliases.iter().filter_map(|alias| match store.get_trusted_certificate_entry(alias) {
-            Ok(entry) => Some(block(&entry.certificate)),
-            Err(_) => store.get_private_key_entry_certificate_chain(alias).ok()?.first().map(block),
-        });
+        let trusted =
+            aliases
+                .iter()
+                .filter_map(|alias| match store.get_trusted_certificate_entry(alias) {
+                    Ok(entry) => Some(block(&entry.certificate)),
+                    Err(_) => store
+                        .get_private_key_entry_certificate_chain(alias)
+                        .ok()?
+                        .first()
+                        .map(block),
+                });
         return Ok(trusted.collect());
     }
-    let Some(alias) = aliases.iter().find(|alias| store.is_private_key_entry(alias)) else { return Ok(Vec::new()) };
-    let entry = store.get_private_key_entry(alias, key_password.as_bytes()).map_err(jks_problem)?;
-    Ok(entry.certificate_chain.iter().map(block).chain([Block::new(PRIVATE_KEY, &entry.private_key)]).collect())
+    let Some(alias) = aliases
+        .iter()
+        .find(|alias| store.is_private_key_entry(alias))
+    else {
+        return Ok(Vec::new());
+    };
+    let entry = store
+        .get_private_key_entry(alias, key_password.as_bytes())
+        .map_err(jks_problem)?;
+    Ok(entry
+        .certificate_chain
+        .iter()
+        .map(block)
+        .chain([Block::new(PRIVATE_KEY, &entry.private_key)])
+        .collect())
 }
 
 fn jks_problem(error: KeyStoreError) -> String {
@@ -102,21 +141,38 @@ fn jks_problem(error: KeyStoreError) -> String {
 }
 
 /// Returns the certificates that Java trusts if this PKCS12 file is its truststore.
-fn trusted_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
+fn trusted_certificates(
+    content: &[u8],
+    password: &str,
+) -> Result<Vec<Block>, p12_keystore::error::Error> {
     let certificates = Pkcs12Archive::from_pkcs12(content, password)?.certs;
     let is_trusted = |bag: &p12_keystore::CertificateBag| bag.trusted || bag.local_key_id.is_some();
     // OpenSSL does not mark certificates as trusted.
     let has_marks = certificates.iter().any(is_trusted);
-    let trusted = certificates.iter().filter(|bag| !has_marks || is_trusted(bag));
-    Ok(trusted.map(|bag| Block::new(CERTIFICATE, bag.cert.as_der())).collect())
+    let trusted = certificates
+        .iter()
+        .filter(|bag| !has_marks || is_trusted(bag));
+    Ok(trusted
+        .map(|bag| Block::new(CERTIFICATE, bag.cert.as_der()))
+        .collect())
 }
 
 /// Returns the private key in a PKCS12 file and its certificates, the key's own one first.
-fn key_with_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
+fn key_with_certificates(
+    content: &[u8],
+    password: &str,
+) -> Result<Vec<Block>, p12_keystore::error::Error> {
     let store = KeyStore::from_pkcs12(content, password, Pkcs12ImportPolicy::Strict)?;
-    let Some((_alias, chain)) = store.private_key_chain() else { return Ok(Vec::new()) };
-    let certificates = chain.certs().iter().map(|certificate| Block::new(CERTIFICATE, certificate.as_der()));
-    Ok(certificates.chain([Block::new(PRIVATE_KEY, chain.key().as_der())]).collect())
+    let Some((_alias, chain)) = store.private_key_chain() else {
+        return Ok(Vec::new());
+    };
+    let certificates = chain
+        .certs()
+        .iter()
+        .map(|certificate| Block::new(CERTIFICATE, certificate.as_der()));
+    Ok(certificates
+        .chain([Block::new(PRIVATE_KEY, chain.key().as_der())])
+        .collect())
 }
 
 /// Reads PEM text. Like Kafka, it accepts text in which spaces replace the line breaks.
@@ -137,41 +193,67 @@ pub(super) fn parse_pem(text: &str) -> Vec<Block> {
 
 /// Returns the certificates as a PEM file, and the names of their owners.
 pub(super) fn certificates(origin: &str, blocks: &[Block]) -> Result<(String, String), String> {
-    let certificates: Vec<&Block> = blocks.iter().filter(|block| block.label == CERTIFICATE).collect();
+    let certificates: Vec<&Block> = blocks
+        .iter()
+        .filter(|block| block.label == CERTIFICATE)
+        .collect();
     if certificates.is_empty() {
-        return Err(format!("{origin} contains no certificate: check that it is the right file and complete"));
+        return Err(format!(
+            "{origin} contains no certificate: check that it is the right file and complete"
+        ));
     }
     let owner = |block: &&Block| {
         let (_, certificate) = x509_parser::parse_x509_certificate(&block.der).ok()?;
         Some(certificate.subject().to_string())
     };
     let owners: Option<Vec<String>> = certificates.iter().map(owner).collect();
-    let owners = owners.ok_or_else(|| format!("{origin} contains a damaged certificate: copy it again"))?;
-    Ok((certificates.into_iter().map(Block::to_pem).collect(), owners.join("; ")))
+    let owners =
+        owners.ok_or_else(|| format!("{origin} contains a damaged certificate: copy it again"))?;
+    Ok((
+        certificates.into_iter().map(Block::to_pem).collect(),
+        owners.join("; "),
+    ))
 }
 
 /// Returns the private key as a PEM file.
 pub(super) fn private_key(origin: &str, blocks: &[Block]) -> Result<String, String> {
-    match blocks.iter().find(|block| block.label.ends_with(PRIVATE_KEY)) {
+    match blocks
+        .iter()
+        .find(|block| block.label.ends_with(PRIVATE_KEY))
+    {
         Some(key) if key.label == ENCRYPTED_KEY => Err(format!(
-            "the private key in {origin} is encrypted, which Tanist cannot read: decrypt it by `openssl pkey -in FILE \
-             -out new.key`, and name new.key in ssl.key.location and the file with the certificate in \
-             ssl.certificate.location"
+            "the private key in {origin} is encrypted, which Tanist cannot read: decrypt it by \
+             `openssl pkey -in FILE -out new.key`, and name new.key in ssl.key.location and the \
+             file with the certificate in ssl.certificate.location"
         )),
-        Some(key) if key.der.is_empty() => Err(format!("{origin} contains a damaged private key: copy it again")),
+        Some(key) if key.der.is_empty() => Err(format!(
+            "{origin} contains a damaged private key: copy it again"
+        )),
         Some(key) => Ok(key.to_pem()),
-        None => Err(format!("{origin} contains no private key: check that it is the right file and complete")),
+        None => Err(format!(
+            "{origin} contains no private key: check that it is the right file and complete"
+        )),
     }
 }
 
 impl Block {
     fn new(label: &str, der: &[u8]) -> Self {
-        Self { label: label.to_owned(), der: der.to_vec() }
+        Self {
+            label: label.to_owned(),
+            der: der.to_vec(),
+        }
     }
 
     fn to_pem(&self) -> String {
         let body = BASE64_STANDARD.encode(&self.der);
-        let lines: String = body.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n").collect();
-        format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n", label = self.label)
+        let lines: String = body
+            .as_bytes()
+            .chunks(64)
+            .map(|line| String::from_utf8_lossy(line) + "\n")
+            .collect();
+        format!(
+            "-----BEGIN {label}-----\n{lines}-----END {label}-----\n",
+            label = self.label
+        )
     }
 }

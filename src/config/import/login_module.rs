@@ -2,11 +2,23 @@
 
 use std::collections::BTreeMap;
 
-const KNOWN_CLASSES: [&str; 3] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"];
+const KNOWN_CLASSES: [&str; 3] = [
+    "PlainLoginModule",
+    "ScramLoginModule",
+    "OAuthBearerLoginModule",
+];
 
 /// The options of these classes, and how the names of the others begin.
-const KNOWN_OPTIONS: [&str; 8] =
-    ["username", "password", "tokenauth", "clientId", "clientSecret", "scope", "extension_", "ssl."];
+const KNOWN_OPTIONS: [&str; 8] = [
+    "username",
+    "password",
+    "tokenauth",
+    "clientId",
+    "clientSecret",
+    "scope",
+    "extension_",
+    "ssl.",
+];
 
 /// The options of a login module, by their names.
 pub(super) type LoginOptions = BTreeMap<String, String>;
@@ -21,35 +33,49 @@ enum Token {
 
 /// Reads text such as `PlainLoginModule required username="tanist" password="secret";`.
 ///
-/// Refuses everything that it does not understand completely, because it can be a part of a password. Errors name the
-/// last option that is known for sure, and no other part of the text.
+/// Refuses everything that it does not understand completely, because it can be a part of a
+/// password. Errors name the last option that is known for sure, and no other part of the text.
 pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
     let invalid = |place: &str| {
         format!(
-            "sasl.jaas.config is not valid after \"{place}\": write CLASS required username=\"USER\" \
-             password=\"PASSWORD\"; with quotation marks around each value, and remove options that Tanist does not \
-             know"
+            "sasl.jaas.config is not valid after \"{place}\": write CLASS required \
+             username=\"USER\" password=\"PASSWORD\"; with quotation marks around each value, and \
+             remove options that Tanist does not know"
         )
     };
     let mut tokens = tokens(text).into_iter();
-    let Some(Token::Word(class)) = tokens.next() else { return Err(invalid("=")) };
+    let Some(Token::Word(class)) = tokens.next() else {
+        return Err(invalid("="));
+    };
     check_class(&class)?;
-    let Some(Token::Word(_required)) = tokens.next() else { return Err(invalid("CLASS")) };
+    let Some(Token::Word(_required)) = tokens.next() else {
+        return Err(invalid("CLASS"));
+    };
     let mut place = "required";
     let mut options = BTreeMap::new();
     loop {
         match tokens.next() {
             Some(Token::Word(name)) => {
-                let is_known =
-                    |known: &&&str| name == **known || known.ends_with(['_', '.']) && name.starts_with(**known);
-                place = KNOWN_OPTIONS.iter().find(is_known).ok_or_else(|| invalid(place))?;
-                let (Some(Token::Equals), Some(Token::Word(value))) = (tokens.next(), tokens.next()) else {
+                let is_known = |known: &&&str| {
+                    name == **known || known.ends_with(['_', '.']) && name.starts_with(**known)
+                };
+                place = KNOWN_OPTIONS
+                    .iter()
+                    .find(is_known)
+                    .ok_or_else(|| invalid(place))?;
+                let (Some(Token::Equals), Some(Token::Word(value))) =
+                    (tokens.next(), tokens.next())
+                else {
                     return Err(invalid(place));
                 };
                 options.insert(name, value);
             }
             Some(Token::Semicolon) => {
-                return if tokens.next().is_none() { Ok(options) } else { Err(invalid(place)) };
+                return if tokens.next().is_none() {
+                    Ok(options)
+                } else {
+                    Err(invalid(place))
+                };
             }
             None | Some(Token::Equals | Token::Invalid) => return Err(invalid(place)),
         }
@@ -61,7 +87,10 @@ fn check_class(class: &str) -> Result<(), String> {
     if KNOWN_CLASSES.contains(&name) {
         return Ok(());
     }
-    Err(format!("sasl.jaas.config uses {name}, which Tanist does not support: use one of {}", KNOWN_CLASSES.join(", ")))
+    Err(format!(
+        "sasl.jaas.config uses {name}, which Tanist does not support: use one of {}",
+        KNOWN_CLASSES.join(", ")
+    ))
 }
 
 /// Splits the text as Kafka does, up to the first invalid token.
@@ -117,9 +146,13 @@ mod tests {
 
     #[test]
     fn quoted_options_can_contain_any_character() {
-        let module = parse(r#"a.PlainLoginModule required username=tanist password="a\"b;c=d\\ /'";"#);
+        let module =
+            parse(r#"a.PlainLoginModule required username=tanist password="a\"b;c=d\\ /'";"#);
         let options = module.unwrap();
-        assert_eq!((options["username"].as_str(), options["password"].as_str()), ("tanist", r#"a"b;c=d\ /'"#));
+        assert_eq!(
+            (options["username"].as_str(), options["password"].as_str()),
+            ("tanist", r#"a"b;c=d\ /'"#)
+        );
     }
 
     #[test]

@@ -21,12 +21,16 @@ const PYTHON_NAMES: [(&str, &str); 5] = [
 
 /// Errors: what is wrong, without the content, which can be a password.
 pub(super) fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let is_comment = |line: &[u8]| line.trim_ascii_start().first().is_some_and(|first| b"#!".contains(first));
+    let is_comment = |line: &[u8]| {
+        line.trim_ascii_start()
+            .first()
+            .is_some_and(|first| b"#!".contains(first))
+    };
     let mut lines = content.split(|byte| *byte == b'\n').zip(1..);
     if let Some((_, number)) = lines.find(|(line, _)| !line.is_ascii() && !is_comment(line)) {
         return Err(format!(
-            "line {number} contains a letter that Java reads differently from other programs: write each letter outside \
-             ASCII as \\uXXXX, such as \\u00fc for \u{fc}"
+            "line {number} contains a letter that Java reads differently from other programs: \
+             write each letter outside ASCII as \\uXXXX, such as \\u00fc for \u{fc}"
         ));
     }
     let mut values = BTreeMap::new();
@@ -35,7 +39,9 @@ pub(super) fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, String> 
     });
     match result.map_err(|error| error.line_number()) {
         Ok(()) => with_kafka_names(values),
-        Err(Some(line)) => Err(format!("line {line} is not valid in a Java properties file: correct it")),
+        Err(Some(line)) => Err(format!(
+            "line {line} is not valid in a Java properties file: correct it"
+        )),
         Err(None) => Err("this is not a Java properties file: check the path".to_owned()),
     }
 }
@@ -45,26 +51,44 @@ fn with_kafka_names(values: BTreeMap<String, String>) -> Result<BTreeMap<String,
     let mut renamed: BTreeMap<String, (String, String)> = BTreeMap::new();
     for (key, value) in values {
         let spring = key.strip_prefix("spring.kafka.").map(|key| {
-            let key =
-                ["admin.", "consumer.", "producer."].iter().find_map(|part| key.strip_prefix(part)).unwrap_or(key);
+            let key = ["admin.", "consumer.", "producer."]
+                .iter()
+                .find_map(|part| key.strip_prefix(part))
+                .unwrap_or(key);
             let key = key.strip_prefix("properties.").unwrap_or(key);
-            key.replace("trust-store", "truststore").replace("key-store", "keystore").replace('-', ".")
+            key.replace("trust-store", "truststore")
+                .replace("key-store", "keystore")
+                .replace('-', ".")
         });
         let is_python = PYTHON_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
         let (name, value) = match spring {
-            Some(name) => (name, value.strip_prefix("file:").unwrap_or(&value).to_owned()),
+            Some(name) => (
+                name,
+                value.strip_prefix("file:").unwrap_or(&value).to_owned(),
+            ),
             None if is_python => {
-                let name = PYTHON_NAMES.iter().find(|(python, _)| *python == key).map(|(_, name)| (*name).to_owned());
-                (name.unwrap_or_else(|| key.replace('_', ".")), value.trim().trim_matches(['\'', '"']).to_owned())
+                let name = PYTHON_NAMES
+                    .iter()
+                    .find(|(python, _)| *python == key)
+                    .map(|(_, name)| (*name).to_owned());
+                (
+                    name.unwrap_or_else(|| key.replace('_', ".")),
+                    value.trim().trim_matches(['\'', '"']).to_owned(),
+                )
             }
             None => (key.clone(), value),
         };
         if let Some((other, _)) = renamed.get(&name).filter(|(_, present)| *present != value) {
-            return Err(format!("{other} and {key} set {name} to different values: remove one of them"));
+            return Err(format!(
+                "{other} and {key} set {name} to different values: remove one of them"
+            ));
         }
         renamed.insert(name, (key, value));
     }
-    Ok(renamed.into_iter().map(|(name, (_, value))| (name, value)).collect())
+    Ok(renamed
+        .into_iter()
+        .map(|(name, (_, value))| (name, value))
+        .collect())
 }
 
 /// Replaces references such as `${env:NAME}`, as Kafka's config providers do.
@@ -72,14 +96,18 @@ pub(super) fn resolve(key: &str, value: &str, sources: &Sources<'_>) -> Result<S
     let mut resolved = String::new();
     let mut rest = value;
     while let Some((before, after)) = rest.split_once("${") {
-        let Some((reference, after)) = after.split_once('}') else { break };
+        let Some((reference, after)) = after.split_once('}') else {
+            break;
+        };
         resolved.push_str(before);
         match reference.split_once(':') {
             Some((provider, name)) => resolved.push_str(&look_up(key, provider, name, sources)?),
             // Spring replaces this, and Kafka does not.
             None => {
                 let example = format!("${{env:{reference}}}");
-                return Err(format!("{key} contains ${{{reference}}}: write {example} for an environment variable"));
+                return Err(format!(
+                    "{key} contains ${{{reference}}}: write {example} for an environment variable"
+                ));
             }
         }
         rest = after;
@@ -91,23 +119,33 @@ pub(super) fn resolve(key: &str, value: &str, sources: &Sources<'_>) -> Result<S
 fn look_up(key: &str, provider: &str, name: &str, sources: &Sources<'_>) -> Result<String, String> {
     match provider {
         "env" => (sources.variable)(name).ok_or_else(|| {
-            format!("{key} uses the environment variable {name}, which is not set: set it, and import the file again")
+            format!(
+                "{key} uses the environment variable {name}, which is not set: set it, and \
+                 import the file again"
+            )
         }),
         "file" => {
-            let (path, entry) = name
-                .rsplit_once(':')
-                .ok_or_else(|| format!("{key} names no entry in {name}: write it as ${{file:{name}:ENTRY}}"))?;
-            let content = (sources.file)(Path::new(path)).map_err(|error| {
-                format!("{key} uses {path}, which cannot be read ({error}): correct the path or its permissions")
+            let (path, entry) = name.rsplit_once(':').ok_or_else(|| {
+                format!("{key} names no entry in {name}: write it as ${{file:{name}:ENTRY}}")
             })?;
-            let mut entries = parse(&content).map_err(|reason| format!("{key} uses {path}: {reason}"))?;
+            let content = (sources.file)(Path::new(path)).map_err(|error| {
+                format!(
+                    "{key} uses {path}, which cannot be read ({error}): correct the path or its \
+                     permissions"
+                )
+            })?;
+            let mut entries =
+                parse(&content).map_err(|reason| format!("{key} uses {path}: {reason}"))?;
             entries.remove(entry).ok_or_else(|| {
-                format!("{key} uses the entry {entry} of {path}, which does not exist: correct its name")
+                format!(
+                    "{key} uses the entry {entry} of {path}, which does not exist: correct its \
+                     name"
+                )
             })
         }
         other => Err(format!(
-            "{key} uses the config provider {other:?}, which Tanist does not support: write the value itself, \
-             ${{env:NAME}} or ${{file:PATH:ENTRY}}"
+            "{key} uses the config provider {other:?}, which Tanist does not support: write the \
+             value itself, ${{env:NAME}} or ${{file:PATH:ENTRY}}"
         )),
     }
 }

@@ -1,4 +1,5 @@
-//! Tests imports with the files in `tests/fixtures/client_properties`. Their password is "changeit".
+//! Tests imports with the files in `tests/fixtures/client_properties`. Their password is
+//! "changeit".
 
 use super::*;
 
@@ -33,11 +34,21 @@ fn run(text: &str) -> Result<Imported, ImportError> {
         _ => std::fs::read(fixtures.join(path)).map_err(|error| error.to_string()),
     };
     let variable = |name: &str| (name == "KAFKA_USER").then(|| "tanist".to_owned());
-    import(text.as_bytes(), Path::new("/etc/tanist"), &Sources { file: &file, variable: &variable })
+    import(
+        text.as_bytes(),
+        Path::new("/etc/tanist"),
+        &Sources {
+            file: &file,
+            variable: &variable,
+        },
+    )
 }
 
 fn content<'a>(imported: &'a Imported, name: &str) -> &'a str {
-    let file = imported.files.iter().find(|file| file.path == Path::new("/etc/tanist").join(name));
+    let file = imported
+        .files
+        .iter()
+        .find(|file| file.path == Path::new("/etc/tanist").join(name));
     &file.unwrap().content
 }
 
@@ -64,9 +75,16 @@ fn scram_login_becomes_settings_and_files() {
 #[test]
 fn imported_settings_are_valid() {
     let peer = |id: u8| format!("{{ id = {id}, address = \"127.0.0.1:74{id}1\" }}");
-    let text = format!("node.id = 2\npeers = [{}]\n{}", [1, 2, 3].map(peer).join(", "), run(SCRAM).unwrap().settings);
+    let text = format!(
+        "node.id = 2\npeers = [{}]\n{}",
+        [1, 2, 3].map(peer).join(", "),
+        run(SCRAM).unwrap().settings
+    );
     let settings = crate::config::parse("t.toml", &text, Vec::new()).unwrap();
-    assert_eq!(settings.brokers_security.sasl_mechanism, Some(SaslMechanism::ScramSha512));
+    assert_eq!(
+        settings.brokers_security.sasl_mechanism,
+        Some(SaslMechanism::ScramSha512)
+    );
 }
 
 #[test]
@@ -75,19 +93,39 @@ fn client_certificate_is_read_from_pem_and_pkcs12() {
         let store = format!("ssl.keystore.location={name}\nssl.keystore.password=changeit\n");
         let imported = run(&format!("security.protocol=SSL\n{store}")).unwrap();
         assert_eq!(content(&imported, "kafka.crt"), certificate(), "{name}");
-        assert!(content(&imported, "kafka.key").starts_with("-----BEGIN PRIVATE KEY-----\n"), "{name}");
-        assert!(imported.settings.contains("tls.key = \"/etc/tanist/kafka.key\"\n"), "{}", imported.settings);
+        assert!(
+            content(&imported, "kafka.key").starts_with("-----BEGIN PRIVATE KEY-----\n"),
+            "{name}"
+        );
+        assert!(
+            imported
+                .settings
+                .contains("tls.key = \"/etc/tanist/kafka.key\"\n"),
+            "{}",
+            imported.settings
+        );
     }
 }
 
 #[test]
 fn jks_files_of_keytool_are_read() {
-    let key = "ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit\nssl.key.password=for-the-key";
-    for trusted in
-        ["java8-truststore.jks\nssl.truststore.password=changeit", "java8-truststore.jks", "java8-keystore.jks"]
-    {
-        let imported = run(&format!("security.protocol=SSL\n{key}\nssl.truststore.location={trusted}\n")).unwrap();
-        assert_eq!(content(&imported, "kafka-ca.crt"), certificate(), "{trusted}");
+    let key = "ssl.keystore.location=java8-keystore.jks\n\
+               ssl.keystore.password=changeit\n\
+               ssl.key.password=for-the-key";
+    for trusted in [
+        "java8-truststore.jks\nssl.truststore.password=changeit",
+        "java8-truststore.jks",
+        "java8-keystore.jks",
+    ] {
+        let imported = run(&format!(
+            "security.protocol=SSL\n{key}\nssl.truststore.location={trusted}\n"
+        ))
+        .unwrap();
+        assert_eq!(
+            content(&imported, "kafka-ca.crt"),
+            certificate(),
+            "{trusted}"
+        );
         assert_eq!(content(&imported, "kafka.crt"), certificate());
         assert!(content(&imported, "kafka.key").starts_with("-----BEGIN PRIVATE KEY-----\n"));
     }
@@ -96,86 +134,170 @@ fn jks_files_of_keytool_are_read() {
 #[test]
 fn certificate_on_one_line_is_accepted() {
     let line = certificate().replace('\n', " ");
-    let imported = run(&format!("security.protocol=SSL\nssl.truststore.certificates={line}\n")).unwrap();
+    let imported = run(&format!(
+        "security.protocol=SSL\nssl.truststore.certificates={line}\n"
+    ))
+    .unwrap();
     assert_eq!(content(&imported, "kafka-ca.crt"), certificate());
 }
 
 #[test]
 fn references_are_replaced_by_their_values() {
-    let login = "sasl.username=${env:KAFKA_USER}\nsasl.password=${file:secrets.properties:password}\n";
-    let imported = run(&format!("security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n{login}")).unwrap();
-    assert!(imported.settings.contains("sasl.user = \"tanist\"\n"), "{}", imported.settings);
+    let login =
+        "sasl.username=${env:KAFKA_USER}\nsasl.password=${file:secrets.properties:password}\n";
+    let imported = run(&format!(
+        "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n{login}"
+    ))
+    .unwrap();
+    assert!(
+        imported.settings.contains("sasl.user = \"tanist\"\n"),
+        "{}",
+        imported.settings
+    );
     assert_eq!(content(&imported, "kafka.password"), "from-file");
-    assert!(imported.to_do.iter().any(|text| text.contains("SASL_SSL")), "{:?}", imported.to_do);
+    assert!(
+        imported.to_do.iter().any(|text| text.contains("SASL_SSL")),
+        "{:?}",
+        imported.to_do
+    );
 }
 
 #[test]
 fn oauth_client_is_imported() {
-    let imported = run("bootstrap.servers=k-1:9093\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
-        sasl.oauthbearer.token.endpoint.url=https://login.example.com/token\n\
-        sasl.jaas.config=a.OAuthBearerLoginModule required clientId='id' clientSecret='s' extension_pool='p-1';\n")
+    let imported = run("bootstrap.servers=k-1:9093\n\
+         security.protocol=SASL_SSL\n\
+         sasl.mechanism=OAUTHBEARER\n\
+         sasl.oauthbearer.token.endpoint.url=https://login.example.com/token\n\
+         sasl.jaas.config=a.OAuthBearerLoginModule required clientId='id' clientSecret='s' \
+         extension_pool='p-1';\n")
     .unwrap();
     for words in ["sasl.user = \"id\"\n", "oauth.extensions = ", "p-1"] {
-        assert!(imported.settings.contains(words), "{words}: {}", imported.settings);
+        assert!(
+            imported.settings.contains(words),
+            "{words}: {}",
+            imported.settings
+        );
     }
     assert_eq!(content(&imported, "kafka.password"), "s");
 }
 
 #[test]
 fn values_that_would_be_cut_or_changed_are_refused() {
-    let login = |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
+    let login =
+        |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
     let jaas = "sasl.jaas.config=a.PlainLoginModule required username=u password=a;b;";
-    login(&format!("sasl.mechanism=PLAIN\n{jaas}"), "after \"password\"");
-    login("sasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\u{fc}", "line 4 contains a letter");
+    login(
+        &format!("sasl.mechanism=PLAIN\n{jaas}"),
+        "after \"password\"",
+    );
+    login(
+        "sasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\u{fc}",
+        "line 4 contains a letter",
+    );
     let url = "sasl.oauthbearer.token.endpoint.url=https://a/b";
-    login(&format!("sasl.mechanism=OAUTHBEARER\n{url}\nsasl.oauthbearer.extensions=a=1,b"), "NAME=VALUE");
-    let damaged = format!("{}{}", certificate(), certificate().split_once("-----END").unwrap().0).replace('\n', " ");
-    refused(&format!("security.protocol=SSL\nssl.truststore.certificates={damaged}\n"), "damaged certificate");
+    login(
+        &format!("sasl.mechanism=OAUTHBEARER\n{url}\nsasl.oauthbearer.extensions=a=1,b"),
+        "NAME=VALUE",
+    );
+    let damaged = format!(
+        "{}{}",
+        certificate(),
+        certificate().split_once("-----END").unwrap().0
+    )
+    .replace('\n', " ");
+    refused(
+        &format!("security.protocol=SSL\nssl.truststore.certificates={damaged}\n"),
+        "damaged certificate",
+    );
 }
 
 #[test]
 fn unsupported_logins_are_explained() {
-    let check = |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
+    let check =
+        |text: &str, words: &str| refused(&format!("security.protocol=SASL_SSL\n{text}\n"), words);
     check("", "Kerberos");
     check("sasl.mechanism=AWS_MSK_IAM", "port 9096");
-    check("sasl.mechanism=PLAIN\nsasl.login.callback.handler.class=com.example.Vault", "com.example.Vault");
+    check(
+        "sasl.mechanism=PLAIN\nsasl.login.callback.handler.class=com.example.Vault",
+        "com.example.Vault",
+    );
     let token = "a.ScramLoginModule required username=\"u\" password=\"p\" tokenauth=\"true\";";
-    check(&format!("sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={token}"), "delegation token");
-    check("sasl.mechanism=PLAIN", "user name or the password is missing");
-    check("sasl.mechanism=PLAIN\nsasl.password=${vault:kafka:password}", "config provider \"vault\"");
+    check(
+        &format!("sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={token}"),
+        "delegation token",
+    );
+    check(
+        "sasl.mechanism=PLAIN",
+        "user name or the password is missing",
+    );
+    check(
+        "sasl.mechanism=PLAIN\nsasl.password=${vault:kafka:password}",
+        "config provider \"vault\"",
+    );
 }
 
 #[test]
 fn unusable_certificates_are_explained() {
-    let check = |text: &str, words: &str| refused(&format!("security.protocol=SSL\n{text}\n"), words);
+    let check =
+        |text: &str, words: &str| refused(&format!("security.protocol=SSL\n{text}\n"), words);
     check("ssl.protocol=TLSv1.1", "ssl.protocol = TLSv1.1");
-    check("ssl.truststore.location=old.jceks", "keytool -importkeystore -srckeystore old.jceks");
+    check(
+        "ssl.truststore.location=old.jceks",
+        "keytool -importkeystore -srckeystore old.jceks",
+    );
     check("ssl.truststore.location=cut.jks", "it may be damaged");
     check(
         "ssl.truststore.location=java8-truststore.jks\nssl.truststore.password=no",
         "correct ssl.truststore.password",
     );
-    check("ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit", "correct ssl.key.password");
-    check("ssl.truststore.location=truststore.jks\nssl.truststore.password=no", "correct ssl.truststore.password");
-    check("ssl.truststore.location=missing.pem", "cannot read missing.pem");
+    check(
+        "ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit",
+        "correct ssl.key.password",
+    );
+    check(
+        "ssl.truststore.location=truststore.jks\nssl.truststore.password=no",
+        "correct ssl.truststore.password",
+    );
+    check(
+        "ssl.truststore.location=missing.pem",
+        "cannot read missing.pem",
+    );
     let key = "-----BEGIN ENCRYPTED PRIVATE KEY----- MA== -----END ENCRYPTED PRIVATE KEY-----";
-    check(&format!("ssl.certificate.location=keystore.pem\nssl.keystore.key={key}"), "openssl pkey");
+    check(
+        &format!("ssl.certificate.location=keystore.pem\nssl.keystore.key={key}"),
+        "openssl pkey",
+    );
 }
 
 #[test]
 fn files_of_spring_and_python_keep_their_encryption() {
-    let python = "bootstrap_servers='kafka-1:9094'\nsecurity_protocol='SASL_SSL'\nsasl_mechanism='PLAIN'\n\
-        sasl_plain_username='tanist'\nsasl_plain_password='secret'\nssl_cafile='keystore.pem'\n";
-    let spring = "spring.kafka.bootstrap-servers=kafka-1:9094\nspring.kafka.security.protocol=SASL_SSL\n\
-        spring.kafka.properties.sasl.mechanism=PLAIN\nspring.kafka.ssl.trust-store-location=file:keystore.pem\n\
-        spring.kafka.properties.sasl.jaas.config=a.PlainLoginModule required username=\"tanist\" password=\"secret\";\n";
+    let python = "bootstrap_servers='kafka-1:9094'\n\
+                  security_protocol='SASL_SSL'\n\
+                  sasl_mechanism='PLAIN'\n\
+                  sasl_plain_username='tanist'\n\
+                  sasl_plain_password='secret'\n\
+                  ssl_cafile='keystore.pem'\n";
+    let spring = "spring.kafka.bootstrap-servers=kafka-1:9094\n\
+         spring.kafka.security.protocol=SASL_SSL\n\
+         spring.kafka.properties.sasl.mechanism=PLAIN\n\
+         spring.kafka.ssl.trust-store-location=file:keystore.pem\n\
+         spring.kafka.properties.sasl.jaas.config=a.PlainLoginModule required username=\"tanist\" \
+         password=\"secret\";\n";
     for text in [python, spring] {
         let imported = run(text).unwrap();
-        let expected = SCRAM_SETTINGS.replace(",kafka-2:9094", "").replace("SCRAM-SHA-512", "PLAIN");
+        let expected = SCRAM_SETTINGS
+            .replace(",kafka-2:9094", "")
+            .replace("SCRAM-SHA-512", "PLAIN");
         assert_eq!(imported.settings, expected);
         assert_eq!(content(&imported, "kafka.password"), "secret");
         assert!(imported.ignored.is_empty(), "{:?}", imported.ignored);
     }
-    refused("sasl.mechanism=PLAIN\nsasl.username=tanist\n", "security.protocol is missing");
-    refused("spring.kafka.security.protocol=SSL\nsecurity.protocol=PLAINTEXT\n", "different values");
+    refused(
+        "sasl.mechanism=PLAIN\nsasl.username=tanist\n",
+        "security.protocol is missing",
+    );
+    refused(
+        "spring.kafka.security.protocol=SSL\nsecurity.protocol=PLAINTEXT\n",
+        "different values",
+    );
 }

@@ -56,7 +56,8 @@ impl HistoryReader {
         store: AuditStore,
         heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
     ) -> Self {
-        let (reviewer_problem, receiver_problems) = (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
+        let (reviewer_problem, receiver_problems) =
+            (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
         let permission_problem = watch::channel(PermissionProblem::default()).1;
         let wrong_address = watch::channel(None).1;
         Self {
@@ -76,9 +77,17 @@ impl HistoryReader {
     /// Answers requests about the audit log. Returns `None` for all other requests.
     ///
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-    pub(super) async fn answer(&self, body: &RequestBody, session_timeout: Duration) -> Option<OperatorResponse> {
+    pub(super) async fn answer(
+        &self,
+        body: &RequestBody,
+        session_timeout: Duration,
+    ) -> Option<OperatorResponse> {
         let answered = match body {
-            RequestBody::AuditList { limit: last, incident, since } => self.list(*last, *incident, *since).await,
+            RequestBody::AuditList {
+                limit: last,
+                incident,
+                since,
+            } => self.list(*last, *incident, *since).await,
             RequestBody::AuditShow { index } => self.show(*index).await,
             RequestBody::AuditVerify => self.verify().await,
             RequestBody::AuditExport { from } => self.export(*from).await,
@@ -91,15 +100,22 @@ impl HistoryReader {
 
     /// Returns the problems of this node as full sentences for `tanist status`.
     pub(crate) async fn problems(&self) -> Vec<String> {
-        let mut problems =
-            if let Some(ledger) = &self.ledger { self.ledger_problems(ledger).await } else { Vec::new() };
+        let mut problems = if let Some(ledger) = &self.ledger {
+            self.ledger_problems(ledger).await
+        } else {
+            Vec::new()
+        };
         problems.extend(self.reviewer_problem.borrow().clone());
         problems.extend(self.wrong_address.borrow().clone());
         problems.extend(self.permission_problem.borrow().text.clone());
         problems.extend(receiver_problems(&self.receiver_problems.borrow()));
         let committed = self.heads.borrow().get(&self.me).copied();
         if let (Ok(head), Some(committed)) = (self.store.head().await, committed)
-            && head.index.0.saturating_add(u64::try_from(RECENT_RECORDS_MAX).unwrap_or_default()) < committed.index.0
+            && head
+                .index
+                .0
+                .saturating_add(u64::try_from(RECENT_RECORDS_MAX).unwrap_or_default())
+                < committed.index.0
         {
             problems.push(format!(
                 "This node's audit log is being rebuilt: it contains {} of {} records.",
@@ -119,10 +135,15 @@ impl HistoryReader {
         for (node, reason) in &status.refusals {
             problems.push(format!("The connection to {node} was refused: {reason}."));
         }
-        for (node, link) in status.links.iter().filter(|(node, link)| !link.up && !status.refusals.contains_key(node)) {
+        for (node, link) in status
+            .links
+            .iter()
+            .filter(|(node, link)| !link.up && !status.refusals.contains_key(node))
+        {
             let dropped = link.dropped_frames;
             problems.push(format!(
-                "No connection to {node} ({dropped} messages dropped): check that it is running and reachable."
+                "No connection to {node} ({dropped} messages dropped): check that it is running \
+                 and reachable."
             ));
         }
         problems
@@ -137,7 +158,10 @@ impl HistoryReader {
         let records_max = usize::try_from(last).unwrap_or(usize::MAX);
         let select = incident.map_or(RecordFilter::All, RecordFilter::Incident);
         let query = match since {
-            Some(from) => AuditQuery { from, ..oldest_first(select, records_max) },
+            Some(from) => AuditQuery {
+                from,
+                ..oldest_first(select, records_max)
+            },
             None => AuditQuery::newest_first(select, records_max),
         };
         let mut entries: Vec<AuditEntry> = self.entries(query).await?.collect();
@@ -149,7 +173,10 @@ impl HistoryReader {
         let found = self.store.get(index).await?.and_then(decode_entry);
         Ok(match found {
             Some(entry) => OperatorResponse::Record(Box::new(entry)),
-            None => OperatorResponse::NotFound(NotFound::Record { index, last: self.store.head().await?.index }),
+            None => OperatorResponse::NotFound(NotFound::Record {
+                index,
+                last: self.store.head().await?.index,
+            }),
         })
     }
 
@@ -158,24 +185,52 @@ impl HistoryReader {
         let mut lines = Vec::new();
         if first.0 <= 1 {
             let header = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
-            let header = header.map_err(|error| AuditError::Down { why: error.to_string() })?;
+            let header = header.map_err(|error| AuditError::Down {
+                why: error.to_string(),
+            })?;
             lines.push(String::from_utf8_lossy(&header).into_owned());
         }
-        let limit = PageLimit { records_max: PageLimit::MAX.records_max, bytes_max: EXPORT_PAGE_BYTES_MAX };
+        let limit = PageLimit {
+            records_max: PageLimit::MAX.records_max,
+            bytes_max: EXPORT_PAGE_BYTES_MAX,
+        };
         let page = self.store.find(AuditQuery::range(first, limit)).await?;
-        let next = page.links.last().filter(|_| page.more).map(|link| RecordIndex(link.index.0.saturating_add(1)));
-        lines.extend(page.links.iter().map(|link| String::from_utf8_lossy(&to_line(link)).into_owned()));
+        let next = page
+            .links
+            .last()
+            .filter(|_| page.more)
+            .map(|link| RecordIndex(link.index.0.saturating_add(1)));
+        lines.extend(
+            page.links
+                .iter()
+                .map(|link| String::from_utf8_lossy(&to_line(link)).into_owned()),
+        );
         Ok(OperatorResponse::ExportPage { lines, next })
     }
 
     /// Returns the records of the first page of a query.
-    async fn entries(&self, query: AuditQuery) -> Result<impl Iterator<Item = AuditEntry> + use<>, AuditError> {
-        Ok(self.store.find(query).await?.links.into_iter().filter_map(decode_entry))
+    async fn entries(
+        &self,
+        query: AuditQuery,
+    ) -> Result<impl Iterator<Item = AuditEntry> + use<>, AuditError> {
+        Ok(self
+            .store
+            .find(query)
+            .await?
+            .links
+            .into_iter()
+            .filter_map(decode_entry))
     }
 }
 
 fn oldest_first(filter: RecordFilter, records_max: usize) -> AuditQuery {
-    AuditQuery { limit: PageLimit { records_max, ..PageLimit::MAX }, ..AuditQuery::oldest_first(filter) }
+    AuditQuery {
+        limit: PageLimit {
+            records_max,
+            ..PageLimit::MAX
+        },
+        ..AuditQuery::oldest_first(filter)
+    }
 }
 
 pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
@@ -183,29 +238,32 @@ pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
     OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
 }
 
-/// Says which nodes must still join or leave the Raft group, so that it matches `peers`. Such differences exist
-/// while a lost node is being replaced.
+/// Says which nodes must still join or leave the Raft group, so that it matches `peers`. Such
+/// differences exist while a lost node is being replaced.
 fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<String> {
     if members.voters.is_empty() {
         return vec![
-            "The other two Tanist nodes have not admitted this node yet: check that their settings list it.".to_owned(),
+            "The other two Tanist nodes have not admitted this node yet: check that their \
+             settings list it."
+                .to_owned(),
         ];
     }
     let is_learner = |node: &&NodeId| members.learners.contains(node);
-    let is_absent = |node: &&NodeId| !members.voters.contains(node) && !members.learners.contains(node);
-    let learners = configured
-        .iter()
-        .filter(is_learner)
-        .map(|node| format!("{node} is a learner: it receives all records and votes once it has caught up."));
+    let is_absent =
+        |node: &&NodeId| !members.voters.contains(node) && !members.learners.contains(node);
+    let learners = configured.iter().filter(is_learner).map(|node| {
+        format!("{node} is a learner: it receives all records and votes once it has caught up.")
+    });
     let missing = configured.iter().filter(is_absent).map(|node| {
         format!(
-            "{node} is not a member of the Tanist cluster yet: start it, and check that the leader's settings list it."
+            "{node} is not a member of the Tanist cluster yet: start it, and check that the \
+             leader's settings list it."
         )
     });
     let removed = members.voters.difference(configured).map(|node| {
         format!(
-            "{node} still votes, although the settings no longer list it: the new node replaces it once it has caught \
-             up."
+            "{node} still votes, although the settings no longer list it: the new node replaces \
+             it once it has caught up."
         )
     });
     learners.chain(missing).chain(removed).collect()
@@ -213,7 +271,11 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
 
 fn decode_entry(link: ChainedRecord) -> Option<AuditEntry> {
     let record = from_canonical_bytes(&link.bytes).ok()?;
-    Some(AuditEntry { index: link.index, hash: Some(link.hash), record })
+    Some(AuditEntry {
+        index: link.index,
+        hash: Some(link.hash),
+        record,
+    })
 }
 
 #[cfg(test)]

@@ -43,20 +43,36 @@ impl MonitoringPages {
         broker_addresses: BrokerAddresses,
         topic_metric_names: TopicMetricNames,
     ) -> Self {
-        let (status, prometheus, open_metrics) =
-            (Recent::for_duration(REUSE_FOR), Recent::for_duration(REUSE_FOR), Recent::for_duration(REUSE_FOR));
-        Self { handler, broker_addresses, topic_metric_names, status, prometheus, open_metrics }
+        let (status, prometheus, open_metrics) = (
+            Recent::for_duration(REUSE_FOR),
+            Recent::for_duration(REUSE_FOR),
+            Recent::for_duration(REUSE_FOR),
+        );
+        Self {
+            handler,
+            broker_addresses,
+            topic_metric_names,
+            status,
+            prometheus,
+            open_metrics,
+        }
     }
 
     pub(crate) async fn page(&self, page: MonitoringPage) -> MonitoringBody {
         match page {
             MonitoringPage::Live => self.status().await.map(|_| Bytes::from_static(b"live\n")),
-            MonitoringPage::Ready => ready(&*self.status().await?).map(|()| Bytes::from_static(b"ready\n")),
+            MonitoringPage::Ready => {
+                ready(&*self.status().await?).map(|()| Bytes::from_static(b"ready\n"))
+            }
             MonitoringPage::Metrics(TextFormat::Prometheus) => {
-                self.prometheus.get(self.metrics(TextFormat::Prometheus)).await
+                self.prometheus
+                    .get(self.metrics(TextFormat::Prometheus))
+                    .await
             }
             MonitoringPage::Metrics(TextFormat::OpenMetrics) => {
-                self.open_metrics.get(self.metrics(TextFormat::OpenMetrics)).await
+                self.open_metrics
+                    .get(self.metrics(TextFormat::OpenMetrics))
+                    .await
             }
         }
     }
@@ -68,34 +84,60 @@ impl MonitoringPages {
     async fn metrics(&self, format: TextFormat) -> MonitoringBody {
         let status = self.status().await?;
         let (handler, addresses) = (Arc::clone(&self.handler), (self.broker_addresses)());
-        // Each node knows all topics. If all of them showed the topics, dashboards would add them up.
-        let shows_topics =
-            self.topic_metric_names == TopicMetricNames::KafkaExporter && status.leader == Some(status.node);
+        // Each node knows all topics. If all of them showed the topics, dashboards would add them
+        // up.
+        let shows_topics = self.topic_metric_names == TopicMetricNames::KafkaExporter
+            && status.leader == Some(status.node);
         // In a large cluster this takes some milliseconds, which the event loop must not wait for.
         let text = tokio::task::spawn_blocking(move || {
-            let AnswerSettings { log_end_age_max, replicas_min } = handler.answer_settings;
+            let AnswerSettings {
+                log_end_age_max,
+                replicas_min,
+            } = handler.answer_settings;
             let now = handler.clock.now();
             let (cluster, topics) = handler.monitor.with(|monitor| {
                 let cluster = monitor.metrics(now, log_end_age_max, replicas_min);
-                (cluster, if shows_topics { monitor.topic_metrics() } else { None })
+                (
+                    cluster,
+                    if shows_topics {
+                        monitor.topic_metrics()
+                    } else {
+                        None
+                    },
+                )
             });
             let logins = handler.kafka.login_problems();
             let groups = handler.groups.borrow().clone();
-            Metrics { status, cluster, logins, topics, groups, addresses }.encode(format)
+            Metrics {
+                status,
+                cluster,
+                logins,
+                topics,
+                groups,
+                addresses,
+            }
+            .encode(format)
         });
         match text.await {
             Ok(Ok(text)) => Ok(text.into()),
-            Ok(Err(_)) | Err(_) => Err(PageUnavailable("The metrics could not be written.".to_owned())),
+            Ok(Err(_)) | Err(_) => Err(PageUnavailable(
+                "The metrics could not be written.".to_owned(),
+            )),
         }
     }
 }
 
 async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, PageUnavailable> {
-    let request = OperatorRequest { id: RequestId(0), by: Person("monitoring".to_owned()), body: RequestBody::Status };
+    let request = OperatorRequest {
+        id: RequestId(0),
+        by: Person("monitoring".to_owned()),
+        body: RequestBody::Status,
+    };
     match tokio::time::timeout(STATUS_TIMEOUT, handler.ask_controller(request)).await {
         Ok(OperatorResponse::Status(status)) => Ok(Arc::from(status)),
         Ok(_) | Err(_) => Err(PageUnavailable(format!(
-            "The event loop of this node has not answered for {} s. If this lasts, restart the node.",
+            "The event loop of this node has not answered for {} s. If this lasts, restart the \
+             node.",
             STATUS_TIMEOUT.as_secs()
         ))),
     }
@@ -104,10 +146,14 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
 fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
     let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
     if status.leader.is_none() {
-        return unavailable("Tanist has no leader: at least two of its three nodes must reach each other.");
+        return unavailable(
+            "Tanist has no leader: at least two of its three nodes must reach each other.",
+        );
     }
     if status.missing.contains(&MissingData::Topology) {
-        return unavailable("This node has no current metadata from Kafka. `tanist status` shows the reason.");
+        return unavailable(
+            "This node has no current metadata from Kafka. `tanist status` shows the reason.",
+        );
     }
     Ok(())
 }

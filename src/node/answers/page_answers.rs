@@ -1,4 +1,5 @@
-//! Answers the requests of open web pages. Each page asks again every second, so equal questions share one answer.
+//! Answers the requests of open web pages. Each page asks again every second, so equal questions
+//! share one answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,9 @@ use super::request_handler::RequestHandler;
 use crate::node::recent::Recent;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole};
+use tanist_model::operator::{
+    AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole,
+};
 
 const REUSE_FOR: Duration = Duration::from_millis(900);
 
@@ -34,14 +37,17 @@ type Situation = (BTreeSet<BrokerId>, BTreeSet<(IncidentId, bool)>);
 struct Kept {
     /// By the question, as JSON.
     answers: BTreeMap<String, Arc<Recent<OperatorResponse>>>,
-    /// The brokers that did not answer when somebody last asked for the status, and the open incidents, each with whether other
-    /// brokers had taken over.
+    /// The brokers that did not answer when somebody last asked for the status, and the open
+    /// incidents, each with whether other brokers had taken over.
     situation: Situation,
 }
 
 impl PageAnswers {
     pub(super) fn new(handler: Arc<RequestHandler>) -> Self {
-        Self { handler, kept: Mutex::default() }
+        Self {
+            handler,
+            kept: Mutex::default(),
+        }
     }
 
     pub(super) async fn answer(&self, request: OperatorRequest) -> OperatorResponse {
@@ -61,23 +67,34 @@ impl PageAnswers {
             if KEPT_MAX <= answers.len() && !answers.contains_key(&question) {
                 answers.pop_first();
             }
-            Arc::clone(answers.entry(question).or_insert_with(|| Arc::new(Recent::for_duration(reuse_for))))
+            Arc::clone(
+                answers
+                    .entry(question)
+                    .or_insert_with(|| Arc::new(Recent::for_duration(reuse_for))),
+            )
         };
         let answer = recent.get(self.handler.handle(request)).await;
         if let OperatorResponse::Status(status) = &answer {
-            let incidents = status.incidents.iter().map(|incident| (incident.id, incident.failed_over));
+            let incidents = status
+                .incidents
+                .iter()
+                .map(|incident| (incident.id, incident.failed_over));
             let situation = (status.silent_brokers(), incidents.collect());
             let mut kept = self.kept.lock().await;
             if kept.situation != situation {
                 // The risks are different now, for example.
-                *kept = Kept { answers: BTreeMap::new(), situation };
+                *kept = Kept {
+                    answers: BTreeMap::new(),
+                    situation,
+                };
             }
         }
         answer
     }
 }
 
-/// Returns how long other pages may get the same answer. `None` means that each request needs its own.
+/// Returns how long other pages may get the same answer. `None` means that each request needs its
+/// own.
 fn reuse_for(body: &RequestBody) -> Option<Duration> {
     match body {
         RequestBody::Risks
@@ -96,8 +113,14 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         RequestBody::RestartCheck(_) | RequestBody::RestartStatus => None,
         _ => match body.rule() {
             // Its answers can be large, and it is fast.
-            RequestRule { answered_by: AnsweredBy::AuditLog, .. } => None,
-            RequestRule { role: UserRole::Reader, .. } => Some(REUSE_FOR),
+            RequestRule {
+                answered_by: AnsweredBy::AuditLog,
+                ..
+            } => None,
+            RequestRule {
+                role: UserRole::Reader,
+                ..
+            } => Some(REUSE_FOR),
             _ => None,
         },
     }

@@ -1,5 +1,5 @@
-//! Answers requests from operators. Requests about the audit log are answered on this node, and the controller answers
-//! the others.
+//! Answers requests from operators. Requests about the audit log are answered on this node, and the
+//! controller answers the others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ use tanist_model::operator::impact::Impact;
 use tanist_model::operator::incident::affected_topics;
 use tanist_model::operator::view::{PlanSummary, PlanView, StatusView};
 use tanist_model::operator::{
-    AnswerFound, AnsweredBy, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
+    AnswerFound, AnsweredBy, NotFound, OperatorRequest, OperatorResponse, RequestBody,
+    RequestRefusal,
 };
 use tanist_model::time::Timestamp;
 use tanist_text::chat::{Context, Names, understand};
@@ -53,8 +54,8 @@ const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a restart check waits for new metadata. Tanist reads or confirms it every 0.25 to 1 s, unless the settings
-/// say otherwise.
+/// How long a restart check waits for new metadata. Tanist reads or confirms it every 0.25 to 1 s,
+/// unless the settings say otherwise.
 const NEW_METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);
@@ -90,47 +91,87 @@ impl RequestHandler {
             OperatorResponse::Events(view) => view.events.is_empty(),
             OperatorResponse::Explained(explanation) => explanation.found == AnswerFound::No,
             OperatorResponse::PastPartition(view) => {
-                matches!(view.state, PastState::Unknown | PastState::NotRecorded { .. })
+                matches!(
+                    view.state,
+                    PastState::Unknown | PastState::NotRecorded { .. }
+                )
             }
             _ => false,
         };
-        let unknown = if is_empty { self.monitor.with(|monitor| monitor.unknown_name(&body)) } else { None };
+        let unknown = if is_empty {
+            self.monitor.with(|monitor| monitor.unknown_name(&body))
+        } else {
+            None
+        };
         unknown.map_or(answer, OperatorResponse::NotFound)
     }
 
     async fn find_answer(&self, request: OperatorRequest) -> OperatorResponse {
-        let session_timeout = self.monitor.with(|monitor| monitor.readings().session_timeout());
-        if let Some(answer) = self.history_reader.answer(&request.body, session_timeout).await {
+        let session_timeout = self
+            .monitor
+            .with(|monitor| monitor.readings().session_timeout());
+        if let Some(answer) = self
+            .history_reader
+            .answer(&request.body, session_timeout)
+            .await
+        {
             return self.with_leaders(&request, answer).await;
         }
         match &request.body {
-            RequestBody::PlanList => self.plans(&request).await.map_or_else(|answer| *answer, OperatorResponse::Plans),
+            RequestBody::PlanList => self
+                .plans(&request)
+                .await
+                .map_or_else(|answer| *answer, OperatorResponse::Plans),
             RequestBody::PlanShow { digest } => match self.plans(&request).await {
-                Ok(plans) => self.history_reader.plan(plans, digest).await.unwrap_or_else(history_unavailable),
+                Ok(plans) => self
+                    .history_reader
+                    .plan(plans, digest)
+                    .await
+                    .unwrap_or_else(history_unavailable),
                 Err(answer) => *answer,
             },
-            RequestBody::Status => self.status(&request).await.map_or_else(|answer| *answer, OperatorResponse::Status),
-            RequestBody::RestartCheck(_) | RequestBody::RestartStatus => self.ask_controller(request).await,
-            body if body.rule().answered_by == AnsweredBy::LeadersMonitor => self.ask_leaders_monitor(request).await,
+            RequestBody::Status => self
+                .status(&request)
+                .await
+                .map_or_else(|answer| *answer, OperatorResponse::Status),
+            RequestBody::RestartCheck(_) | RequestBody::RestartStatus => {
+                self.ask_controller(request).await
+            }
+            body if body.rule().answered_by == AnsweredBy::LeadersMonitor => {
+                self.ask_leaders_monitor(request).await
+            }
             RequestBody::Checkup => self.checkup(&request).await,
             RequestBody::TestAlerts { level } => {
                 OperatorResponse::AlertsTested(alerts::test(&self.alerts, *level).await)
             }
             RequestBody::People => OperatorResponse::People(self.people.view()),
-            RequestBody::Interpret { sentence, focus } => self.interpret(&request, sentence, focus).await,
+            RequestBody::Interpret { sentence, focus } => {
+                self.interpret(&request, sentence, focus).await
+            }
             RequestBody::Converse { messages } => OperatorResponse::Said(match &self.chat_model {
                 Some(model) => model.converse(messages, chat_tools()).await,
                 None => ModelTurn::Off,
             }),
             RequestBody::Incidents { since, limit } => {
-                let incidents = self.history_reader.incidents(*since, *limit, self.clock.wall_ms(), session_timeout);
+                let incidents = self.history_reader.incidents(
+                    *since,
+                    *limit,
+                    self.clock.wall_ms(),
+                    session_timeout,
+                );
                 incidents.await.unwrap_or_else(history_unavailable)
             }
-            RequestBody::ConsumerGroups { incident } => self.consumer_groups(&request, *incident).await,
-            RequestBody::Events(filter) => list_events(&self.events, filter.clone(), self.clock.wall_ms()).await,
+            RequestBody::ConsumerGroups { incident } => {
+                self.consumer_groups(&request, *incident).await
+            }
+            RequestBody::Events(filter) => {
+                list_events(&self.events, filter.clone(), self.clock.wall_ms()).await
+            }
             RequestBody::PastPartition(past) => self.past_partition(past.clone()).await,
             RequestBody::Change(ChangeCommand::Advise) => self.advise(request).await,
-            RequestBody::WhatIf(_) | RequestBody::Change(ChangeCommand::Preview { .. }) => self.dry_run(request).await,
+            RequestBody::WhatIf(_) | RequestBody::Change(ChangeCommand::Preview { .. }) => {
+                self.dry_run(request).await
+            }
             RequestBody::Change(ChangeCommand::Propose { .. } | ChangeCommand::Suggest { .. }) => {
                 self.request_change(request).await
             }
@@ -138,7 +179,8 @@ impl RequestHandler {
         }
     }
 
-    /// Adds the review of the language model, if the controller's answer contains a question for it.
+    /// Adds the review of the language model, if the controller's answer contains a question for
+    /// it.
     async fn dry_run(&self, request: OperatorRequest) -> OperatorResponse {
         let mut answer = self.ask_controller(request).await;
         let review = match &mut answer {
@@ -147,12 +189,16 @@ impl RequestHandler {
             _ => None,
         };
         if let Some(review) = review {
-            **review = self.reviewer.review(&review.brief, DRY_RUN_REVIEW_TIMEOUT).await;
+            **review = self
+                .reviewer
+                .review(&review.brief, DRY_RUN_REVIEW_TIMEOUT)
+                .await;
         }
         answer
     }
 
-    /// Answers after the language model has checked the house rules, so that the person learns at once if the change waits.
+    /// Answers after the language model has checked the house rules, so that the person learns at
+    /// once if the change waits.
     async fn request_change(&self, request: OperatorRequest) -> OperatorResponse {
         let (mut answer, began) = (self.ask_controller(request.clone()).await, self.clock.now());
         while let OperatorResponse::Change(view) = &answer
@@ -162,8 +208,12 @@ impl RequestHandler {
             tokio::time::sleep(RULE_CHECK_INTERVAL).await;
             let body = RequestBody::Change(ChangeCommand::Show { change });
             // A node that does not lead learns of the change a moment after the answer.
-            if let shown @ OperatorResponse::Change(_) =
-                self.ask_controller(OperatorRequest { body, ..request.clone() }).await
+            if let shown @ OperatorResponse::Change(_) = self
+                .ask_controller(OperatorRequest {
+                    body,
+                    ..request.clone()
+                })
+                .await
             {
                 answer = shown;
             }
@@ -194,43 +244,91 @@ impl RequestHandler {
         find_past_partition(&self.events, &self.monitor, past, self.clock.wall_ms()).await
     }
 
-    /// Finds out what a sentence means. This has a thread of its own, because a cluster can have many topics, and a slow
-    /// answer must not delay a failover.
-    async fn interpret(&self, request: &OperatorRequest, sentence: &Sentence, focus: &Focus) -> OperatorResponse {
+    /// Finds out what a sentence means. This has a thread of its own, because a cluster can have
+    /// many topics, and a slow answer must not delay a failover.
+    async fn interpret(
+        &self,
+        request: &OperatorRequest,
+        sentence: &Sentence,
+        focus: &Focus,
+    ) -> OperatorResponse {
         let body = RequestBody::Groups(GroupQuery::default());
-        let groups = match self.ask_leaders_monitor(OperatorRequest { body, ..request.clone() }).await {
-            OperatorResponse::Groups(view) => view.groups.into_iter().map(|group| group.name).collect(),
+        let groups = match self
+            .ask_leaders_monitor(OperatorRequest {
+                body,
+                ..request.clone()
+            })
+            .await
+        {
+            OperatorResponse::Groups(view) => {
+                view.groups.into_iter().map(|group| group.name).collect()
+            }
             _ => BTreeSet::new(),
         };
-        let topology =
-            self.monitor.with(|monitor| monitor.readings().topology.as_ref().map(|now| now.topology.clone()));
+        let topology = self.monitor.with(|monitor| {
+            monitor
+                .readings()
+                .topology
+                .as_ref()
+                .map(|now| now.topology.clone())
+        });
         let (sentence, focus, now) = (sentence.clone(), focus.clone(), self.clock.utc());
         let found = tokio::task::spawn_blocking(move || {
-            let names = Names { groups, ..topology.map(|topology| Names::of(&topology)).unwrap_or_default() };
-            understand(&sentence, Context { names: &names, focus: &focus, now })
+            let names = Names {
+                groups,
+                ..topology
+                    .map(|topology| Names::of(&topology))
+                    .unwrap_or_default()
+            };
+            understand(
+                &sentence,
+                Context {
+                    names: &names,
+                    focus: &focus,
+                    now,
+                },
+            )
         });
-        found.await.map_or(NO_METADATA, |found| OperatorResponse::Interpreted(Box::new(found)))
+        found.await.map_or(NO_METADATA, |found| {
+            OperatorResponse::Interpreted(Box::new(found))
+        })
     }
 
     async fn ask_leaders_monitor(&self, request: OperatorRequest) -> OperatorResponse {
-        match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request.clone())).await {
-            // The leader may just have failed. This node knows everything except recent log ends and the consumer groups.
+        match tokio::time::timeout(
+            LEADERS_MONITOR_TIMEOUT,
+            self.ask_controller(request.clone()),
+        )
+        .await
+        {
+            // The leader may just have failed. This node knows everything except recent log ends
+            // and the consumer groups.
             Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
             Ok(answer) => answer,
         }
     }
 
     /// Returns the consumer groups that read the topics of an incident.
-    async fn consumer_groups(&self, request: &OperatorRequest, incident: IncidentId) -> OperatorResponse {
+    async fn consumer_groups(
+        &self,
+        request: &OperatorRequest,
+        incident: IncidentId,
+    ) -> OperatorResponse {
         match self.history_reader.incident_records(incident).await {
-            Ok(records) if records.is_empty() => OperatorResponse::NotFound(NotFound::Incident(incident)),
+            Ok(records) if records.is_empty() => {
+                OperatorResponse::NotFound(NotFound::Incident(incident))
+            }
             Ok(records) => {
                 let topics = affected_topics(&records);
                 if topics.is_empty() {
                     return NO_METADATA;
                 }
                 let body = RequestBody::Groups(GroupQuery { name: None, topics });
-                self.ask_leaders_monitor(OperatorRequest { body, ..request.clone() }).await
+                self.ask_leaders_monitor(OperatorRequest {
+                    body,
+                    ..request.clone()
+                })
+                .await
             }
             Err(error) => history_unavailable(error),
         }
@@ -242,18 +340,26 @@ impl RequestHandler {
         if let OperatorResponse::Advice(view) = &mut answer {
             if let Ok(status) = self.status(&request).await {
                 let (now, settings) = (self.clock.now(), self.answer_settings);
-                self.monitor.with(|monitor| monitor.complete_advice(view, &status, now, settings));
+                self.monitor
+                    .with(|monitor| monitor.complete_advice(view, &status, now, settings));
             }
             let mode = *self.mode.borrow();
-            view.advice.extend(advise_timeouts(&self.events, mode, self.clock.wall_ms()).await);
+            view.advice
+                .extend(advise_timeouts(&self.events, mode, self.clock.wall_ms()).await);
         }
         answer
     }
 
-    /// If a question is about a partition at a time, adds who led it then. If it is about a broker, adds why that leads more
-    /// partitions than others. If it is about an incident, adds which consumer groups read the partitions.
-    async fn with_leaders(&self, request: &OperatorRequest, mut answer: OperatorResponse) -> OperatorResponse {
-        let (RequestBody::Why { question }, OperatorResponse::Explained(explanation)) = (&request.body, &mut answer)
+    /// If a question is about a partition at a time, adds who led it then. If it is about a broker,
+    /// adds why that leads more partitions than others. If it is about an incident, adds which
+    /// consumer groups read the partitions.
+    async fn with_leaders(
+        &self,
+        request: &OperatorRequest,
+        mut answer: OperatorResponse,
+    ) -> OperatorResponse {
+        let (RequestBody::Why { question }, OperatorResponse::Explained(explanation)) =
+            (&request.body, &mut answer)
         else {
             return answer;
         };
@@ -261,17 +367,24 @@ impl RequestHandler {
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))
             && let Ok(status) = self.status(request).await
         {
-            let failed = status.incidents.iter().map(|incident| incident.broker).collect();
+            let failed = status
+                .incidents
+                .iter()
+                .map(|incident| incident.broker)
+                .collect();
             add_leadership(explanation, &view, &failed);
         }
         if let Some(incident) = question.incident
             && explanation.found == AnswerFound::Yes
             && let OperatorResponse::Groups(view) = self.consumer_groups(request, incident).await
         {
-            explanation.lines.push(format!("  consumer groups: {}", consumer_groups(&view)));
+            explanation
+                .lines
+                .push(format!("  consumer groups: {}", consumer_groups(&view)));
         }
         if let Some((partition, at)) = question.partition.clone().zip(question.moment)
-            && let OperatorResponse::PastPartition(view) = self.past_partition(PastPartition { partition, at }).await
+            && let OperatorResponse::PastPartition(view) =
+                self.past_partition(PastPartition { partition, at }).await
             && let PastState::Known { .. } = view.state
         {
             explanation.lines.insert(0, past_partition(&view));
@@ -280,30 +393,58 @@ impl RequestHandler {
         answer
     }
 
-    async fn controller_status(&self, request: &OperatorRequest) -> Result<Box<StatusView>, Box<OperatorResponse>> {
-        let answer = self.ask_controller(OperatorRequest { body: RequestBody::Status, ..request.clone() }).await;
-        if let OperatorResponse::Status(view) = answer { Ok(view) } else { Err(Box::new(answer)) }
+    async fn controller_status(
+        &self,
+        request: &OperatorRequest,
+    ) -> Result<Box<StatusView>, Box<OperatorResponse>> {
+        let answer = self
+            .ask_controller(OperatorRequest {
+                body: RequestBody::Status,
+                ..request.clone()
+            })
+            .await;
+        if let OperatorResponse::Status(view) = answer {
+            Ok(view)
+        } else {
+            Err(Box::new(answer))
+        }
     }
 
-    /// Asks Tanist's leader what clients feel now. Returns `None` if this node leads, or if the leader does not answer soon.
-    async fn leaders_impacts(&self, request: &OperatorRequest, status: &StatusView) -> Option<Vec<Impact>> {
+    /// Asks Tanist's leader what clients feel now. Returns `None` if this node leads, or if the
+    /// leader does not answer soon.
+    async fn leaders_impacts(
+        &self,
+        request: &OperatorRequest,
+        status: &StatusView,
+    ) -> Option<Vec<Impact>> {
         status.leader.filter(|leader| *leader != status.node)?;
-        let request = OperatorRequest { body: RequestBody::Impacts, ..request.clone() };
+        let request = OperatorRequest {
+            body: RequestBody::Impacts,
+            ..request.clone()
+        };
         match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request)).await {
             Ok(OperatorResponse::Impacts(impacts)) => Some(impacts),
             _ => None,
         }
     }
 
-    /// Returns the controller's status. Adds problems of this node and plans from the audit log, which the controller
-    /// does not know.
-    async fn status(&self, request: &OperatorRequest) -> Result<Box<StatusView>, Box<OperatorResponse>> {
+    /// Returns the controller's status. Adds problems of this node and plans from the audit log,
+    /// which the controller does not know.
+    async fn status(
+        &self,
+        request: &OperatorRequest,
+    ) -> Result<Box<StatusView>, Box<OperatorResponse>> {
         let mut view = self.controller_status(request).await?;
         let impacts = self.leaders_impacts(request, &view).await;
-        self.monitor.with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
+        self.monitor
+            .with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
         view.problems.extend(self.kafka.login_problems().failures);
         view.problems.extend(self.history_reader.problems().await);
-        if view.unavailable_probes.iter().any(|probe| probe.error == ProbeError::WrongCluster) {
+        if view
+            .unavailable_probes
+            .iter()
+            .any(|probe| probe.error == ProbeError::WrongCluster)
+        {
             view.problems.push(self.describe_wrong_cluster().await);
         }
         match self.history_reader.plans(Vec::new(), &view.incidents).await {
@@ -312,33 +453,56 @@ impl RequestHandler {
                 incident: plan.incident,
                 state: plan.state,
             })),
-            Err(error) => view.problems.push(format!("This node's audit log does not answer: {error}.")),
+            Err(error) => view
+                .problems
+                .push(format!("This node's audit log does not answer: {error}.")),
         }
         Ok(view)
     }
 
     /// Explains that the brokers belong to a different cluster than this node, and names both.
     async fn describe_wrong_cluster(&self) -> String {
-        let cluster_id = tokio::time::timeout(CLUSTER_NAME_TIMEOUT, query_cluster_id(&self.kafka)).await;
+        let cluster_id =
+            tokio::time::timeout(CLUSTER_NAME_TIMEOUT, query_cluster_id(&self.kafka)).await;
         let brokers_cluster = match cluster_id {
             Ok(Ok(id)) => format!("Kafka cluster {id}"),
             Ok(Err(_)) | Err(_) => "another Kafka cluster".to_owned(),
         };
         let node_cluster = &self.history_reader.cluster;
-        let brokers = self.kafka.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let brokers = self
+            .kafka
+            .brokers
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
         format!(
-            "The brokers at {brokers} belong to {brokers_cluster}, but this node belongs to {node_cluster}, so it \
-             sends no changes. Correct kafka.bootstrap.servers, or run `tanist node init` with an empty \
-             node.data_dir."
+            "The brokers at {brokers} belong to {brokers_cluster}, but this node belongs to \
+             {node_cluster}, so it sends no changes. Correct kafka.bootstrap.servers, or run \
+             `tanist node init` with an empty node.data_dir."
         )
     }
 
-    /// Returns all plans that are active, stopped by the guard, or would have run in `observe` mode.
-    async fn plans(&self, request: &OperatorRequest) -> Result<Vec<PlanView>, Box<OperatorResponse>> {
-        let answer = self.ask_controller(OperatorRequest { body: RequestBody::PlanList, ..request.clone() }).await;
-        let OperatorResponse::Plans(active) = answer else { return Err(Box::new(answer)) };
+    /// Returns all plans that are active, stopped by the guard, or would have run in `observe`
+    /// mode.
+    async fn plans(
+        &self,
+        request: &OperatorRequest,
+    ) -> Result<Vec<PlanView>, Box<OperatorResponse>> {
+        let answer = self
+            .ask_controller(OperatorRequest {
+                body: RequestBody::PlanList,
+                ..request.clone()
+            })
+            .await;
+        let OperatorResponse::Plans(active) = answer else {
+            return Err(Box::new(answer));
+        };
         let view = self.status(request).await?;
-        self.history_reader.plans(active, &view.incidents).await.map_err(|error| Box::new(history_unavailable(error)))
+        self.history_reader
+            .plans(active, &view.incidents)
+            .await
+            .map_err(|error| Box::new(history_unavailable(error)))
     }
 
     /// Answers the requests that need recent log ends, on the leader.
@@ -355,30 +519,45 @@ impl RequestHandler {
             Err(answer) => return *answer,
         };
         let now = self.clock.now();
-        let mut answer =
-            self.monitor.with(|monitor| monitor.answer(&request.body, &status, asked_at, now, self.answer_settings));
+        let mut answer = self.monitor.with(|monitor| {
+            monitor.answer(&request.body, &status, asked_at, now, self.answer_settings)
+        });
         if let OperatorResponse::Risks(view) = &mut answer {
-            view.risks.extend(expiring_certificates(self.kafka.certificate_expiry(), self.clock.wall_ms()));
+            view.risks.extend(expiring_certificates(
+                self.kafka.certificate_expiry(),
+                self.clock.wall_ms(),
+            ));
             view.risks.sort();
         }
         answer
     }
 
-    /// Selects from the last report. With thousands of groups this takes milliseconds, so it has a thread of its own.
+    /// Selects from the last report. With thousands of groups this takes milliseconds, so it has a
+    /// thread of its own.
     async fn answer_about_groups(&self, query: GroupQuery) -> OperatorResponse {
         let unknown = |topic: &String| self.monitor.with(|monitor| monitor.unknown_topic(topic));
-        if let Some(unknown) = query.topics.first().filter(|_| query.topics.len() == 1).and_then(unknown) {
+        if let Some(unknown) = query
+            .topics
+            .first()
+            .filter(|_| query.topics.len() == 1)
+            .and_then(unknown)
+        {
             return OperatorResponse::NotFound(unknown);
         }
         let report = self.groups.borrow().clone();
         let answer = tokio::task::spawn_blocking(move || Some(report?.answer(&query))).await;
-        answer.ok().flatten().unwrap_or(OperatorResponse::Refused(RequestRefusal::GroupsNotRead))
+        answer
+            .ok()
+            .flatten()
+            .unwrap_or(OperatorResponse::Refused(RequestRefusal::GroupsNotRead))
     }
 
-    /// Waits for metadata from after a question. Otherwise, a broker that was restarted just before could still seem to be
-    /// in sync.
+    /// Waits for metadata from after a question. Otherwise, a broker that was restarted just before
+    /// could still seem to be in sync.
     async fn await_metadata(&self, asked_at: Timestamp) {
-        while !self.monitor.with(|monitor| monitor.has_metadata_since(asked_at))
+        while !self
+            .monitor
+            .with(|monitor| monitor.has_metadata_since(asked_at))
             && self.clock.now().since(asked_at) < NEW_METADATA_TIMEOUT
         {
             tokio::time::sleep(NEW_METADATA_CHECK_INTERVAL).await;
@@ -388,7 +567,12 @@ impl RequestHandler {
     /// Passes a request to this node's controller, or to the leader if it needs the leader.
     pub(super) async fn ask_controller(&self, request: OperatorRequest) -> OperatorResponse {
         let (timeout, (reply, answer)) = (request.body.rule().within, oneshot::channel());
-        if self.questions.send(PendingRequest { request, reply }).await.is_err() {
+        if self
+            .questions
+            .send(PendingRequest { request, reply })
+            .await
+            .is_err()
+        {
             return OperatorResponse::OutcomeUnknown;
         }
         match tokio::time::timeout(timeout, answer).await {

@@ -12,7 +12,8 @@ use crate::server::page::site::{Answer, Site, SiteOptions};
 use crate::server::routes::routes;
 use crate::server::socket::SocketServer;
 
-/// Starts both servers and returns their tasks. The socket's task ends after `stop`, when its last answers are sent.
+/// Starts both servers and returns their tasks. The socket's task ends after `stop`, when its last
+/// answers are sent.
 pub(crate) fn start_servers(
     socket: SocketServer,
     http: HttpServer,
@@ -22,7 +23,10 @@ pub(crate) fn start_servers(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> (JoinHandle<()>, JoinHandle<()>) {
     let handler = Arc::clone(&pages.handler);
-    let (pages, answers) = (Arc::new(pages), Arc::new(PageAnswers::new(Arc::clone(&handler))));
+    let (pages, answers) = (
+        Arc::new(pages),
+        Arc::new(PageAnswers::new(Arc::clone(&handler))),
+    );
     let for_commands: Answer = Arc::new(move |request| {
         let handler = Arc::clone(&handler);
         Box::pin(async move { handler.handle(request).await })

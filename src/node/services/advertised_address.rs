@@ -22,16 +22,33 @@ pub(crate) async fn check_advertised_address(
 ) {
     let mut last = None;
     loop {
-        let has_metadata = monitor.with(|monitor| !monitor.readings().probe_errors.contains_key(&ProbeKind::Metadata));
-        let result = if has_metadata { None } else { try_connect(&kafka).await.err() };
-        let found =
-            if let Some(ConnectError::WrongAddress { message, .. }) = result { Some(message + ".") } else { None };
+        let has_metadata = monitor.with(|monitor| {
+            !monitor
+                .readings()
+                .probe_errors
+                .contains_key(&ProbeKind::Metadata)
+        });
+        let result = if has_metadata {
+            None
+        } else {
+            try_connect(&kafka).await.err()
+        };
+        let found = if let Some(ConnectError::WrongAddress { message, .. }) = result {
+            Some(message + ".")
+        } else {
+            None
+        };
         // A broker that shuts down can answer once, and refuse the next connection.
         if (found.is_none() || found == last) && found != *problem.borrow() {
             problem.send_replace(found.clone());
         }
         last = found;
         let is_known = problem.borrow().is_some();
-        tokio::time::sleep(if is_known { RECHECK_INTERVAL } else { CHECK_INTERVAL }).await;
+        tokio::time::sleep(if is_known {
+            RECHECK_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
     }
 }

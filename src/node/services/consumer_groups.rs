@@ -1,7 +1,8 @@
-//! Watches the consumer groups while this node leads. If all nodes did, the brokers would have three times the work.
+//! Watches the consumer groups while this node leads. If all nodes did, the brokers would have
+//! three times the work.
 //!
-//! This has its own thread with a low priority, so that thousands of groups do not delay a failover. Other tasks only read
-//! its last report.
+//! This has its own thread with a low priority, so that thousands of groups do not delay a
+//! failover. Other tasks only read its last report.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,8 +26,8 @@ use tanist_text::render::groups::GroupAlerts;
 /// Consumers commit every 5 s by default, so more readings would show little news.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 
-/// The pause after a reading is at least this many times as long as a broker has worked on it. So the groups occupy one
-/// thread of a broker for at most a twentieth of the time.
+/// The pause after a reading is at least this many times as long as a broker has worked on it. So
+/// the groups occupy one thread of a broker for at most a twentieth of the time.
 const PAUSE_FACTOR: u32 = 20;
 
 /// Even if a broker is very slow, people need news.
@@ -34,7 +35,8 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A search for the age of a record needs about eight questions, unless the timestamps are out of order.
+/// A search for the age of a record needs about eight questions, unless the timestamps are out of
+/// order.
 const SEARCH_STEPS_MAX: usize = 12;
 
 /// The last report. `None` before the first one, and while another node leads.
@@ -51,7 +53,8 @@ struct GroupWatch {
     alerts: mpsc::Sender<GroupAlerts>,
 }
 
-/// Starts the thread, which ends with the sender of `role`. Returns its reports, and the alerts for the controller.
+/// Starts the thread, which ends with the sender of `role`. Returns its reports, and the alerts for
+/// the controller.
 pub(crate) fn watch_groups(
     settings: &Settings,
     client: Arc<Client<TcpNetwork>>,
@@ -62,14 +65,29 @@ pub(crate) fn watch_groups(
     let ((reports, reported), (alerts, raised)) = (watch::channel(None), mpsc::channel(1));
     let ignored = settings.alerts.ignored_groups.clone();
     let reads_all_partitions = settings.metrics.topics == TopicMetricNames::KafkaExporter;
-    let watch = GroupWatch { client, connect, monitor, ignored, reads_all_partitions, reports, alerts };
-    std::thread::Builder::new().name("groups".to_owned()).spawn(move || {
-        lower_priority();
-        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(watch.run(role)),
-            Err(error) => tracing::error!(%error, "cannot watch the consumer groups; restart this node"),
-        }
-    })?;
+    let watch = GroupWatch {
+        client,
+        connect,
+        monitor,
+        ignored,
+        reads_all_partitions,
+        reports,
+        alerts,
+    };
+    std::thread::Builder::new()
+        .name("groups".to_owned())
+        .spawn(move || {
+            lower_priority();
+            match tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+            {
+                Ok(runtime) => runtime.block_on(watch.run(role)),
+                Err(error) => {
+                    tracing::error!(%error, "cannot watch the consumer groups; restart this node")
+                }
+            }
+        })?;
     Ok((reported, raised))
 }
 
@@ -89,31 +107,50 @@ impl GroupWatch {
     }
 
     async fn read_regularly(&self) {
-        let (mut reader, mut groups) =
-            (GroupReader::new(Arc::clone(&self.client), &self.connect), GroupMonitor::default());
+        let (mut reader, mut groups) = (
+            GroupReader::new(Arc::clone(&self.client), &self.connect),
+            GroupMonitor::default(),
+        );
         loop {
             let Some(context) = self.monitor.with(|monitor| monitor.group_context()) else {
                 tokio::time::sleep(METADATA_CHECK_INTERVAL).await;
                 continue;
             };
             let report = Arc::new(self.read(&mut reader, &mut groups, &context).await);
-            let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            let pause = report
+                .all
+                .cost
+                .busiest_broker
+                .saturating_mul(PAUSE_FACTOR)
+                .clamp(PAUSE_MIN, PAUSE_MAX);
             let alerts = report.alerts(&self.ignored);
             self.reports.send_replace(Some(Arc::clone(&report)));
             // The controller is gone only while the node stops.
             let _ = self.alerts.send(alerts).await;
-            // A reading counts until the next one, so that the charts of a large cluster have no gaps.
+            // A reading counts until the next one, so that the charts of a large cluster have no
+            // gaps.
             let parts = u32::try_from(pause.as_secs() / PAUSE_MIN.as_secs()).unwrap_or(1);
             for _ in 0..parts {
-                self.monitor.with(|monitor| monitor.trends.note_groups(&report.all.groups, clock::wall_ms()));
+                self.monitor.with(|monitor| {
+                    monitor
+                        .trends
+                        .note_groups(&report.all.groups, clock::wall_ms())
+                });
                 tokio::time::sleep(pause / parts).await;
             }
         }
     }
 
-    async fn read(&self, reader: &mut GroupReader, groups: &mut GroupMonitor, context: &GroupContext) -> GroupReport {
+    async fn read(
+        &self,
+        reader: &mut GroupReader,
+        groups: &mut GroupMonitor,
+        context: &GroupContext,
+    ) -> GroupReport {
         let topology = &context.topology;
-        let more = self.reads_all_partitions.then(|| topology.partitions.keys().copied());
+        let more = self
+            .reads_all_partitions
+            .then(|| topology.partitions.keys().copied());
         let reading = reader.read(topology, more.into_iter().flatten()).await;
         let mut questions = groups.note_logs(&reading, context);
         for _ in 0..SEARCH_STEPS_MAX {

@@ -14,7 +14,8 @@ use tanist_core::monitor::events::{ClusterState, LateReadings, changes, past_sta
 use tanist_core::monitor::pauses::PauseHistory;
 use tanist_model::change::advice::Advice;
 use tanist_model::operator::event::{
-    ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView, PastState,
+    ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView,
+    PastState,
 };
 use tanist_model::operator::{OperatorResponse, RequestRefusal};
 use tanist_text::render::moment_ms;
@@ -42,7 +43,11 @@ struct EventRecorder {
 }
 
 /// Compares the cluster every second until the task is aborted.
-pub(crate) async fn record_events(monitor: SharedMonitor, files: EventFiles, node_clock: NodeClock) {
+pub(crate) async fn record_events(
+    monitor: SharedMonitor,
+    files: EventFiles,
+    node_clock: NodeClock,
+) {
     let mut recorder = EventRecorder {
         files,
         last: None,
@@ -55,7 +60,9 @@ pub(crate) async fn record_events(monitor: SharedMonitor, files: EventFiles, nod
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(state) = monitor.with(|monitor| monitor.cluster_state()) else { continue };
+        let Some(state) = monitor.with(|monitor| monitor.cluster_state()) else {
+            continue;
+        };
         let now_wall_ms = node_clock.wall_ms();
         let noted = tokio::task::spawn_blocking(move || {
             recorder.note(state, now_wall_ms);
@@ -80,10 +87,16 @@ impl EventRecorder {
             self.late.correct(&mut state, last);
             found.extend(changes(last, &state));
         }
-        let events: Vec<ClusterEvent> = found.into_iter().map(|change| ClusterEvent { wall_ms, change }).collect();
+        let events: Vec<ClusterEvent> = found
+            .into_iter()
+            .map(|change| ClusterEvent { wall_ms, change })
+            .collect();
         self.unsaved |= !events.is_empty();
         let mut written = self.files.append(&events);
-        if written.is_ok() && self.unsaved && self.saved_at.is_none_or(|at| SAVE_INTERVAL <= at.elapsed()) {
+        if written.is_ok()
+            && self.unsaved
+            && self.saved_at.is_none_or(|at| SAVE_INTERVAL <= at.elapsed())
+        {
             written = self.files.save_state(wall_ms, &state);
             (self.unsaved, self.saved_at) = (false, Some(clock::now()));
         }
@@ -101,7 +114,11 @@ impl EventRecorder {
 }
 
 /// Answers `tanist events`.
-pub(crate) async fn list_events(files: &EventFiles, filter: EventFilter, now_wall_ms: u64) -> OperatorResponse {
+pub(crate) async fn list_events(
+    files: &EventFiles,
+    filter: EventFilter,
+    now_wall_ms: u64,
+) -> OperatorResponse {
     let since_ms = u64::try_from(filter.since.as_millis()).unwrap_or(u64::MAX);
     let from_ms = now_wall_ms.saturating_sub(since_ms);
     let (files, mut events, mut left_out) = (files.clone(), VecDeque::new(), 0);
@@ -113,14 +130,23 @@ pub(crate) async fn list_events(files: &EventFiles, filter: EventFilter, now_wal
                 left_out += 1;
             }
         })?;
-        Ok(EventsView { now_wall_ms, events: events.into(), left_out, recorded_since_wall_ms })
+        Ok(EventsView {
+            now_wall_ms,
+            events: events.into(),
+            left_out,
+            recorded_since_wall_ms,
+        })
     });
     answer(read.await, |view| OperatorResponse::Events(Box::new(view)))
 }
 
-/// Advises longer timeouts of Kafka if brokers have often paused in the last days. Returns nothing if no events can be
-/// read.
-pub(crate) async fn advise_timeouts(files: &EventFiles, mode: Mode, now_wall_ms: u64) -> Vec<Advice> {
+/// Advises longer timeouts of Kafka if brokers have often paused in the last days. Returns nothing
+/// if no events can be read.
+pub(crate) async fn advise_timeouts(
+    files: &EventFiles,
+    mode: Mode,
+    now_wall_ms: u64,
+) -> Vec<Advice> {
     let files = files.clone();
     let from_ms = now_wall_ms.saturating_sub(PAUSES_WITHIN_MS);
     let advice = tokio::task::spawn_blocking(move || {
@@ -143,17 +169,29 @@ pub(crate) async fn find_past_partition(
     let now = monitor.with(|monitor| monitor.partition(&partition).cloned());
     let files = files.clone();
     let read = tokio::task::spawn_blocking(move || {
-        let filter =
-            EventFilter { since: Duration::MAX, topic: None, partition: Some(partition.clone()), broker: None };
+        let filter = EventFilter {
+            since: Duration::MAX,
+            topic: None,
+            partition: Some(partition.clone()),
+            broker: None,
+        };
         let mut events = Vec::new();
         let recorded_since = files.read(0, |event| events.extend(select(event, &filter)))?;
         let state = match recorded_since {
-            Some(since_wall_ms) if at_wall_ms < since_wall_ms => PastState::NotRecorded { since_wall_ms },
+            Some(since_wall_ms) if at_wall_ms < since_wall_ms => {
+                PastState::NotRecorded { since_wall_ms }
+            }
             Some(_) | None => past_state(partition.number, at_wall_ms, &events, now.as_ref()),
         };
-        Ok(PastPartitionView { partition, at_wall_ms, state })
+        Ok(PastPartitionView {
+            partition,
+            at_wall_ms,
+            state,
+        })
     });
-    answer(read.await, |view| OperatorResponse::PastPartition(Box::new(view)))
+    answer(read.await, |view| {
+        OperatorResponse::PastPartition(Box::new(view))
+    })
 }
 
 fn answer<T>(

@@ -1,4 +1,5 @@
-//! Copies every committed record to the audit log, and fetches missing records from the other nodes.
+//! Copies every committed record to the audit log, and fetches missing records from the other
+//! nodes.
 //!
 //! This runs in a task of its own, because no decision depends on the audit log or waits for it.
 
@@ -23,7 +24,8 @@ use tanist_model::chain::{ChainHead, ChainedRecord};
 use tanist_model::ids::{NodeId, RaftIndex, RecordIndex};
 use tanist_model::record::Record;
 
-/// How often the audit log is synced to disk. After each sync, Raft can drop the log entries that it covers.
+/// How often the audit log is synced to disk. After each sync, Raft can drop the log entries that
+/// it covers.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this time without an answer, the next node is asked.
@@ -40,7 +42,8 @@ pub(crate) struct History {
     peers: Vec<NodeId>,
     /// The last record in the store.
     head: ChainHead,
-    /// The newest record that is known to be committed. Records between `head` and this one are missing here.
+    /// The newest record that is known to be committed. Records between `head` and this one are
+    /// missing here.
     committed_head: ChainHead,
     pending_records: VecDeque<CommittedRecord>,
     /// The newest Raft entry whose record is stored.
@@ -52,7 +55,10 @@ pub(crate) struct History {
 }
 
 impl History {
-    #[expect(clippy::too_many_arguments, reason = "it takes each channel that connects the history to the node")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "it takes each channel that connects the history to the node"
+    )]
     pub(crate) fn new(
         store: AuditStore,
         ledger: LedgerHandle,
@@ -72,7 +78,11 @@ impl History {
             frames,
             peers,
             head: opened.head,
-            committed_head: if committed.index < opened.head.index { opened.head } else { committed },
+            committed_head: if committed.index < opened.head.index {
+                opened.head
+            } else {
+                committed
+            },
             pending_records: VecDeque::new(),
             stored_raft_index: None,
             checkpoint_head: opened.head,
@@ -134,7 +144,11 @@ impl History {
                 raft_index = Some(next.raft_index);
             } else if next.head.index == head.next_index() {
                 if head.extend(&next.bytes) != next.head {
-                    return self.quarantine("its last record does not match the next record in the Raft log").await;
+                    return self
+                        .quarantine(
+                            "its last record does not match the next record in the Raft log",
+                        )
+                        .await;
                 }
                 batch.push(new_record(next.head, next.bytes.clone(), &next.record));
                 (head, raft_index) = (next.head, Some(next.raft_index));
@@ -146,7 +160,12 @@ impl History {
         self.store(batch, head, raft_index).await;
     }
 
-    async fn store(&mut self, batch: Vec<NewRecord>, head: ChainHead, raft_index: Option<RaftIndex>) {
+    async fn store(
+        &mut self,
+        batch: Vec<NewRecord>,
+        head: ChainHead,
+        raft_index: Option<RaftIndex>,
+    ) {
         if batch.is_empty() {
             self.stored_raft_index = raft_index;
             return;
@@ -175,11 +194,16 @@ impl History {
     }
 
     async fn quarantine(&mut self, reason: &str) {
-        match self.store.quarantine(reason.to_owned(), self.committed_head).await {
+        match self
+            .store
+            .quarantine(reason.to_owned(), self.committed_head)
+            .await
+        {
             Ok(opened) => {
                 tracing::error!("{opened}");
                 notify_if_quarantined(&self.rebuilt, &opened);
-                (self.head, self.checkpoint_head, self.stored_raft_index) = (opened.head, opened.head, None);
+                (self.head, self.checkpoint_head, self.stored_raft_index) =
+                    (opened.head, opened.head, None);
             }
             Err(error) => {
                 tracing::error!(%error, "cannot quarantine the damaged audit log; check the disk of node.data_dir")
@@ -188,7 +212,9 @@ impl History {
     }
 
     async fn checkpoint(&mut self) {
-        let Some(raft_index) = self.stored_raft_index else { return };
+        let Some(raft_index) = self.stored_raft_index else {
+            return;
+        };
         if self.head == self.checkpoint_head {
             return;
         }
@@ -209,7 +235,9 @@ impl History {
         let gap_end = self
             .pending_records
             .front()
-            .map_or(self.committed_head.index, |record| RecordIndex(record.head.index.0.saturating_sub(1)));
+            .map_or(self.committed_head.index, |record| {
+                RecordIndex(record.head.index.0.saturating_sub(1))
+            });
         if gap_end < next || self.peers.is_empty() {
             self.open_fetch_id = None;
             return;
@@ -217,7 +245,10 @@ impl History {
         self.last_fetch_id = self.last_fetch_id.wrapping_add(1);
         let position = usize::try_from(self.last_fetch_id).unwrap_or_default() % self.peers.len();
         if let Some(peer) = self.peers.get(position) {
-            tracing::warn!("records {next} to {gap_end} are missing from the audit log; requesting them from {peer}");
+            tracing::warn!(
+                "records {next} to {gap_end} are missing from the audit log; requesting them \
+                 from {peer}"
+            );
             self.open_fetch_id = Some(self.last_fetch_id);
             let request = HistoryRequest {
                 request_id: self.last_fetch_id,
@@ -239,10 +270,18 @@ impl History {
     }
 
     async fn serve_records(&self, to: NodeId, request: &HistoryRequest) {
-        let limit = PageLimit { records_max: PageLimit::MAX.records_max, bytes_max: SERVED_BYTES_MAX };
+        let limit = PageLimit {
+            records_max: PageLimit::MAX.records_max,
+            bytes_max: SERVED_BYTES_MAX,
+        };
         let from = RecordIndex(request.first_record_index);
-        let Ok(page) = self.store.find(AuditQuery::range(from, limit)).await else { return };
-        let records = page.links.into_iter().filter(|link| link.index.0 <= request.last_record_index);
+        let Ok(page) = self.store.find(AuditQuery::range(from, limit)).await else {
+            return;
+        };
+        let records = page
+            .links
+            .into_iter()
+            .filter(|link| link.index.0 <= request.last_record_index);
         let chunk = HistoryChunk {
             request_id: request.request_id,
             first_record_index: request.first_record_index,
@@ -253,7 +292,8 @@ impl History {
         self.ledger.send(to, PeerFrame::HistoryChunk(chunk));
     }
 
-    /// Stores records from another node. Their hashes are compared once they reach `committed_head`.
+    /// Stores records from another node. Their hashes are compared once they reach
+    /// `committed_head`.
     async fn accept_records(&mut self, from: NodeId, chunk: HistoryChunk) {
         if chunk.first_record_index != self.head.next_index().0 || chunk.records.is_empty() {
             return;
@@ -262,12 +302,16 @@ impl History {
         let mut head = self.head;
         for bytes in chunk.records {
             let Ok(record) = from_canonical_bytes::<Record>(&bytes) else {
-                return tracing::warn!("{from} sent an invalid record; requesting it from another node");
+                return tracing::warn!(
+                    "{from} sent an invalid record; requesting it from another node"
+                );
             };
             head = head.extend(&bytes);
             if head.index == self.committed_head.index && head != self.committed_head {
                 return self
-                    .quarantine(&format!("the missing records that {from} sent belong to another history"))
+                    .quarantine(&format!(
+                        "the missing records that {from} sent belong to another history"
+                    ))
                     .await;
             }
             batch.push(new_record(head, bytes.to_vec(), &record));
@@ -280,7 +324,11 @@ impl History {
 }
 
 /// Opens and checks the audit log. Tries again after an error, because the node works without it.
-pub(crate) async fn open_audit_log(store: &AuditStore, checkpoint: ChainHead, retry_interval: Duration) -> OpenedStore {
+pub(crate) async fn open_audit_log(
+    store: &AuditStore,
+    checkpoint: ChainHead,
+    retry_interval: Duration,
+) -> OpenedStore {
     loop {
         match store.reopen(checkpoint).await {
             Ok(opened) => {
@@ -304,8 +352,15 @@ fn notify_if_quarantined(rebuilt: &mpsc::Sender<()>, opened: &OpenedStore) {
 
 /// Returns a record as the audit log stores it. `head` is the head of the chain after this record.
 pub(crate) fn new_record(head: ChainHead, bytes: Vec<u8>, record: &Record) -> NewRecord {
-    let link = ChainedRecord { index: head.index, bytes, hash: head.hash };
-    NewRecord { link, keys: IndexKeys::from_record(head.index, record) }
+    let link = ChainedRecord {
+        index: head.index,
+        bytes,
+        hash: head.hash,
+    };
+    NewRecord {
+        link,
+        keys: IndexKeys::from_record(head.index, record),
+    }
 }
 
 #[cfg(test)]

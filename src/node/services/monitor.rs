@@ -1,4 +1,5 @@
-//! Gives the monitor a copy of each observation that the controller receives, and of each committed record.
+//! Gives the monitor a copy of each observation that the controller receives, and of each committed
+//! record.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use tanist_model::observation::Observation;
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;
 
-/// Twice for each point of a chart, so that none stays empty. A sample looks at each replica, as `/metrics` does.
+/// Twice for each point of a chart, so that none stays empty. A sample looks at each replica, as
+/// `/metrics` does.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Starts the monitor. Its task ends when the sender of the observations is dropped.
@@ -54,14 +56,24 @@ pub(crate) fn monitor_records(
 }
 
 /// Keeps the trends of brokers and topics up to date until the task is aborted.
-pub(crate) async fn sample_trends(monitor: SharedMonitor, clock: NodeClock, log_end_age_max: Duration) {
+pub(crate) async fn sample_trends(
+    monitor: SharedMonitor,
+    clock: NodeClock,
+    log_end_age_max: Duration,
+) {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let (monitor, now, wall_ms) = (monitor.clone(), clock.now(), clock.wall_ms());
         let sample = tokio::task::spawn_blocking(move || {
             monitor.with(|known| known.sample_brokers(now, wall_ms, log_end_age_max));
-            let traffic = monitor.with(|known| known.traffic_readings()).map(|readings| readings.by_topic(now));
-            monitor.with(|known| known.trends.note_topics(&traffic.unwrap_or_default(), wall_ms));
+            let traffic = monitor
+                .with(|known| known.traffic_readings())
+                .map(|readings| readings.by_topic(now));
+            monitor.with(|known| {
+                known
+                    .trends
+                    .note_topics(&traffic.unwrap_or_default(), wall_ms)
+            });
         });
         // The task fails only if it panics or the runtime stops.
         let _ = sample.await;

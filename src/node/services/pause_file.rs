@@ -43,11 +43,18 @@ mod tests {
         assert_eq!(check(&path).await, PauseFile::Absent);
         std::fs::write(&path, "").unwrap();
         assert_eq!(check(&path).await, PauseFile::Present);
-        assert_eq!(check(&path.join("below a file")).await, PauseFile::Unreadable);
+        assert_eq!(
+            check(&path.join("below a file")).await,
+            PauseFile::Unreadable
+        );
         let (changes, mut reported) = mpsc::channel(4);
         let watching = tokio::spawn(watch(path.clone(), PauseFile::Present, changes));
         std::fs::remove_file(&path).unwrap();
-        assert_eq!(reported.recv().await, Some(PauseFile::Absent), "only changes are reported");
+        assert_eq!(
+            reported.recv().await,
+            Some(PauseFile::Absent),
+            "only changes are reported"
+        );
         watching.abort();
     }
 }

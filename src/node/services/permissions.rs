@@ -1,5 +1,5 @@
-//! Checks which permissions Kafka grants to this node, so that a missing one shows in `tanist status` before it is
-//! needed. The check changes nothing in Kafka.
+//! Checks which permissions Kafka grants to this node, so that a missing one shows in
+//! `tanist status` before it is needed. The check changes nothing in Kafka.
 
 use std::time::Duration;
 
@@ -39,7 +39,11 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
             Err(error) => last_error = error.to_string(),
         }
     }
-    if login_failed { PermissionReply::LoginFailed } else { PermissionReply::Unanswered(last_error) }
+    if login_failed {
+        PermissionReply::LoginFailed
+    } else {
+        PermissionReply::Unanswered(last_error)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,22 +59,25 @@ impl PermissionReply {
     fn problem(&self, mode: Mode) -> Option<String> {
         let text = match self {
             Self::Known(allowed) if !allowed.may(Operation::Describe) => {
-                "Cannot check this node's permissions in Kafka: grant its user DESCRIBE on the cluster (`tanist doctor \
-                 --acls --config FILE` prints the command)."
+                "Cannot check this node's permissions in Kafka: grant its user DESCRIBE on the \
+                 cluster (`tanist doctor --acls --config FILE` prints the command)."
             }
-            // The node needs no rights yet, but an operator should grant them before changing the mode.
+            // The node needs no rights yet, but an operator should grant them before changing the
+            // mode.
             _ if self.lacks_rights() && mode == Mode::Observe => {
-                "Before you change act.mode from \"observe\", grant this node's user ALTER on the cluster. Otherwise \
-                 Kafka refuses elections and changes of replicas."
+                "Before you change act.mode from \"observe\", grant this node's user ALTER on \
+                 the cluster. Otherwise Kafka refuses elections and changes of replicas."
             }
             _ if self.lacks_rights() => {
-                "Kafka would refuse elections and changes of replicas from this node, because its user lacks ALTER on \
-                 the cluster. Grant it (`tanist doctor --acls --config FILE` prints the command), or run `tanist change \
-                 setting act.mode=observe`."
+                "Kafka would refuse elections and changes of replicas from this node, because \
+                 its user lacks ALTER on the cluster. Grant it (`tanist doctor --acls --config \
+                 FILE` prints the command), or run `tanist change setting act.mode=observe`."
             }
-            // In mode `observe`, the probe already reports that Kafka does not answer, and this node sends no changes.
+            // In mode `observe`, the probe already reports that Kafka does not answer, and this
+            // node sends no changes.
             Self::Unanswered(error) if mode != Mode::Observe => &format!(
-                "This node's permissions in Kafka are not known yet: no broker of kafka.bootstrap.servers answers ({error})."
+                "This node's permissions in Kafka are not known yet: no broker of \
+                 kafka.bootstrap.servers answers ({error})."
             ),
             // `tanist status` already names the problem with the login.
             _ => return None,
@@ -82,14 +89,16 @@ impl PermissionReply {
     fn lacks_rights(&self) -> bool {
         match self {
             // Without DESCRIBE, the other rights are unknown.
-            Self::Known(allowed) => allowed.may(Operation::Describe) && !allowed.may(Operation::Alter),
+            Self::Known(allowed) => {
+                allowed.may(Operation::Describe) && !allowed.may(Operation::Alter)
+            }
             Self::LoginFailed | Self::Unanswered(_) => false,
         }
     }
 }
 
-/// Checks the permissions again and again, and publishes the current problem. `needed` are the rights that this node can
-/// ever use.
+/// Checks the permissions again and again, and publishes the current problem. `needed` are the
+/// rights that this node can ever use.
 pub(crate) async fn check_permissions(
     mut kafka: KafkaAccess,
     mut mode: watch::Receiver<Mode>,
@@ -101,24 +110,35 @@ pub(crate) async fn check_permissions(
     loop {
         let current_mode = *mode.borrow_and_update();
         let reply = query(&kafka).await;
-        let answered = !matches!(reply, PermissionReply::Unanswered(_) | PermissionReply::LoginFailed);
-        // If Kafka does not answer this time, the last answer still counts. The probe reports that Kafka is
-        // unreachable.
+        let answered = !matches!(
+            reply,
+            PermissionReply::Unanswered(_) | PermissionReply::LoginFailed
+        );
+        // If Kafka does not answer this time, the last answer still counts. The probe reports that
+        // Kafka is unreachable.
         if answered || !known {
             let problem = match needed {
                 // The probes report what they may not read.
                 Rights::ReadOnly => PermissionProblem::default(),
-                Rights::ReadWrite => {
-                    PermissionProblem { text: reply.problem(current_mode), lacks_rights: reply.lacks_rights() }
-                }
+                Rights::ReadWrite => PermissionProblem {
+                    text: reply.problem(current_mode),
+                    lacks_rights: reply.lacks_rights(),
+                },
             };
             if *sender.borrow() != problem {
-                problem.text.iter().for_each(|text| tracing::warn!("{text}"));
+                problem
+                    .text
+                    .iter()
+                    .for_each(|text| tracing::warn!("{text}"));
                 sender.send_replace(problem);
             }
         }
         known |= answered;
-        let pause = if known { PERMISSION_CHECK_INTERVAL } else { PERMISSION_RETRY_INTERVAL };
+        let pause = if known {
+            PERMISSION_CHECK_INTERVAL
+        } else {
+            PERMISSION_RETRY_INTERVAL
+        };
         // The node is stopping if the channel has closed.
         if let Ok(Err(_closed)) = tokio::time::timeout(pause, mode.changed()).await {
             return;
@@ -141,21 +161,36 @@ mod tests {
     #[test]
     fn alter_and_describe_are_enough() {
         let both = known(&[Operation::Describe, Operation::Alter]);
-        assert_eq!((problem(Mode::Auto, &both), both.lacks_rights()), (String::new(), false));
+        assert_eq!(
+            (problem(Mode::Auto, &both), both.lacks_rights()),
+            (String::new(), false)
+        );
         let without_alter = known(&[Operation::Describe]);
         assert!(without_alter.lacks_rights());
-        for (mode, words) in [(Mode::Auto, "setting act.mode=observe"), (Mode::Observe, "Before you change act.mode")] {
+        for (mode, words) in [
+            (Mode::Auto, "setting act.mode=observe"),
+            (Mode::Observe, "Before you change act.mode"),
+        ] {
             let problem = problem(mode, &without_alter);
-            assert!(problem.contains(words) && problem.contains("ALTER on the cluster"), "{problem}");
+            assert!(
+                problem.contains(words) && problem.contains("ALTER on the cluster"),
+                "{problem}"
+            );
         }
     }
 
     #[test]
     fn tanist_reports_if_it_cannot_read_its_permissions() {
         let unanswered = || PermissionReply::Unanswered("refused".to_owned());
-        for (reply, part, lacks_rights) in [(known(&[]), "DESCRIBE", false), (unanswered(), "not known yet", false)] {
+        for (reply, part, lacks_rights) in [
+            (known(&[]), "DESCRIBE", false),
+            (unanswered(), "not known yet", false),
+        ] {
             let problem = problem(Mode::Auto, &reply);
-            assert!(problem.contains(part) && reply.lacks_rights() == lacks_rights, "{problem}");
+            assert!(
+                problem.contains(part) && reply.lacks_rights() == lacks_rights,
+                "{problem}"
+            );
         }
         assert_eq!(problem(Mode::Observe, &unanswered()), "");
     }

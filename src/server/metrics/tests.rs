@@ -12,9 +12,12 @@ use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Policy;
 use tanist_core::monitor::Monitor;
 use tanist_model::fixture::history;
-use tanist_model::ids::{LeaderEpoch, Listener, NodeId, Offset, PartitionId, Person, Rack, RequestId, TopicId};
+use tanist_model::ids::{
+    LeaderEpoch, Listener, NodeId, Offset, PartitionId, Person, Rack, RequestId, TopicId,
+};
 use tanist_model::observation::{
-    Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading,
+    Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading,
+    TopologyReading,
 };
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::time::Timestamp;
@@ -24,9 +27,20 @@ const NOW: Timestamp = Timestamp(100_000_000);
 
 /// b3 is fenced, b2 lags, and p4 and p5 have problems.
 fn topology() -> Topology {
-    let broker = |id, rack: &str, state| (BrokerId(id), Registration { rack: Some(Rack(rack.to_owned())), state });
-    let brokers =
-        [broker(1, "a", BrokerState::Active), broker(2, "b", BrokerState::Active), broker(3, "b", BrokerState::Fenced)];
+    let broker = |id, rack: &str, state| {
+        (
+            BrokerId(id),
+            Registration {
+                rack: Some(Rack(rack.to_owned())),
+                state,
+            },
+        )
+    };
+    let brokers = [
+        broker(1, "a", BrokerState::Active),
+        broker(2, "b", BrokerState::Active),
+        broker(3, "b", BrokerState::Fenced),
+    ];
     let partition = |leader: Option<i32>, replicas: &[i32], isr: &[i32]| Partition {
         leader: leader.map(BrokerId),
         leader_epoch: LeaderEpoch(7),
@@ -36,13 +50,27 @@ fn topology() -> Topology {
         reassigning: isr.len() == 2 && replicas.len() == 3,
     };
     let healthy = [1, 1, 1, 2].map(|leader| partition(Some(leader), &[1, 2], &[1, 2]));
-    let others =
-        [partition(Some(2), &[2, 3], &[2]), partition(None, &[3], &[3]), partition(Some(1), &[1, 2, 3], &[1, 2])];
+    let others = [
+        partition(Some(2), &[2, 3], &[2]),
+        partition(None, &[3], &[3]),
+        partition(Some(1), &[1, 2, 3], &[1, 2]),
+    ];
     let topic = TopicId([1; 16]);
     Topology {
         brokers: brokers.into(),
-        topics: [(topic, Topic { name: "t1".to_owned(), internal: false, min_isr: Some(2) })].into(),
-        partitions: (0..).map(|number| PartitionId { topic, number }).zip(healthy.into_iter().chain(others)).collect(),
+        topics: [(
+            topic,
+            Topic {
+                name: "t1".to_owned(),
+                internal: false,
+                min_isr: Some(2),
+            },
+        )]
+        .into(),
+        partitions: (0..)
+            .map(|number| PartitionId { topic, number })
+            .zip(healthy.into_iter().chain(others))
+            .collect(),
         ..Topology::default()
     }
 }
@@ -51,7 +79,15 @@ fn observations() -> Vec<Fact> {
     let topology = Arc::new(topology());
     let ends = |broker: i32, ends: &[u64]| {
         let partitions = topology.partitions.keys().zip(ends);
-        let log_ends = partitions.map(|(id, end)| (*id, LogEnd { offset: Offset(*end), leader_epoch: None }));
+        let log_ends = partitions.map(|(id, end)| {
+            (
+                *id,
+                LogEnd {
+                    offset: Offset(*end),
+                    leader_epoch: None,
+                },
+            )
+        });
         OffsetsReading {
             broker: BrokerId(broker),
             sent_at: NOW,
@@ -63,7 +99,9 @@ fn observations() -> Vec<Fact> {
         broker: BrokerId(broker),
         listener: Listener("CLIENTS".into()),
         sent_at: NOW,
-        outcome: PingOutcome::Answered { rtt: Duration::from_millis(ms) },
+        outcome: PingOutcome::Answered {
+            rtt: Duration::from_millis(ms),
+        },
     };
     let dir = |path: &str, volume_bytes: Option<(u64, u64)>| LogDirState {
         path: path.to_owned(),
@@ -71,12 +109,21 @@ fn observations() -> Vec<Fact> {
         volume_bytes,
         cordoned: Some(false),
     };
-    let topology_reading = TopologyReading { topology: Arc::clone(&topology), sources: [].into(), sent_at: NOW };
+    let topology_reading = TopologyReading {
+        topology: Arc::clone(&topology),
+        sources: [].into(),
+        sent_at: NOW,
+    };
     vec![
         Fact::Topology(topology_reading),
         Fact::Offsets(ends(1, &[500])),
         Fact::Offsets(ends(2, &[380])),
-        Fact::Quorum(QuorumReading::sample(101, NOW, Offset(7), BTreeMap::from([(BrokerId(1), Offset(7))]))),
+        Fact::Quorum(QuorumReading::sample(
+            101,
+            NOW,
+            Offset(7),
+            BTreeMap::from([(BrokerId(1), Offset(7))]),
+        )),
         Fact::LogDirs(LogDirsReading {
             broker: BrokerId(1),
             sent_at: NOW,
@@ -103,11 +150,24 @@ fn status(observations: &[Fact]) -> StatusView {
         pause_file: PauseFile::Absent,
     };
     let mut controller = Controller::new(options, State::default());
-    let now = Now { at: NOW, wall_ms: 0 };
+    let now = Now {
+        at: NOW,
+        wall_ms: 0,
+    };
     for fact in observations {
-        let _ = controller.step(now, Event::Observed(Observation { at: NOW, fact: fact.clone() }));
+        let _ = controller.step(
+            now,
+            Event::Observed(Observation {
+                at: NOW,
+                fact: fact.clone(),
+            }),
+        );
     }
-    let request = OperatorRequest { id: RequestId(1), by: Person("test".to_owned()), body: RequestBody::Status };
+    let request = OperatorRequest {
+        id: RequestId(1),
+        by: Person("test".to_owned()),
+        body: RequestBody::Status,
+    };
     let effects = controller.step(now, Event::OperatorAsked { ticket: 1, request });
     let status = effects.into_iter().find_map(|effect| match effect {
         Effect::Answer { answer, .. } => match *answer {
@@ -124,27 +184,49 @@ fn metrics(silence: Duration) -> Metrics {
     let observations = observations();
     let mut monitor = Monitor::default();
     for fact in &observations {
-        monitor.note(&Observation { at: NOW, fact: fact.clone() });
+        monitor.note(&Observation {
+            at: NOW,
+            fact: fact.clone(),
+        });
     }
     for (_, record) in history() {
         monitor.note_record(&record);
     }
     let status = Arc::new(status(&observations));
     let cluster = monitor.metrics(NOW.plus(silence), Duration::from_secs(12), 3);
-    let addresses = [1, 2, 3].map(|id| (BrokerId(id), (format!("kafka-{id}"), 9092))).into();
+    let addresses = [1, 2, 3]
+        .map(|id| (BrokerId(id), (format!("kafka-{id}"), 9092)))
+        .into();
     let expiring = "The certificate of kafka-1:9093 expires soon.".to_owned();
-    let logins = LoginProblems { expiring_certificates: vec![expiring], ..LoginProblems::default() };
-    Metrics { status, cluster, logins, topics: monitor.topic_metrics(), groups: None, addresses }
+    let logins = LoginProblems {
+        expiring_certificates: vec![expiring],
+        ..LoginProblems::default()
+    };
+    Metrics {
+        status,
+        cluster,
+        logins,
+        topics: monitor.topic_metrics(),
+        groups: None,
+        addresses,
+    }
 }
 
 /// Returns the page without metrics of single topics.
 fn page(format: TextFormat) -> String {
-    Metrics { topics: None, ..metrics(Duration::ZERO) }.encode(format).expect("a page")
+    Metrics {
+        topics: None,
+        ..metrics(Duration::ZERO)
+    }
+    .encode(format)
+    .expect("a page")
 }
 
 /// Returns the lines with values.
 fn values(page: &str) -> String {
-    let values = page.lines().filter(|line| !line.starts_with('#') && !line.contains("_bucket"));
+    let values = page
+        .lines()
+        .filter(|line| !line.starts_with('#') && !line.contains("_bucket"));
     values.fold(String::new(), |text, line| text + line + "\n")
 }
 
@@ -235,32 +317,54 @@ fn page_shows_brokers_partitions_and_tanist() {
 #[test]
 fn histogram_buckets_include_the_smaller_ones() {
     let page = page(TextFormat::Prometheus);
-    let buckets = page.lines().filter(|line| line.starts_with("tanist_broker_response_seconds_bucket"));
+    let buckets = page
+        .lines()
+        .filter(|line| line.starts_with("tanist_broker_response_seconds_bucket"));
     let counts: Vec<&str> = buckets.filter_map(|line| line.rsplit(' ').next()).collect();
-    assert_eq!(counts, ["0", "2", "2", "2", "2", "2", "2", "2", "2", "2", "3"]);
+    assert_eq!(
+        counts,
+        ["0", "2", "2", "2", "2", "2", "2", "2", "2", "2", "3"]
+    );
 }
 
 #[test]
 fn format_depends_on_the_accept_header() {
-    let of_prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
-    assert_eq!(TextFormat::accepted_by(of_prometheus), TextFormat::OpenMetrics);
+    let of_prometheus =
+        "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
+    assert_eq!(
+        TextFormat::accepted_by(of_prometheus),
+        TextFormat::OpenMetrics
+    );
     assert_eq!(TextFormat::accepted_by("*/*"), TextFormat::Prometheus);
     assert_eq!(TextFormat::accepted_by(""), TextFormat::Prometheus);
     let open_metrics = page(TextFormat::OpenMetrics);
-    assert!(open_metrics.contains("\n# TYPE tanist_leader_changes counter\ntanist_leader_changes_total 0\n"));
+    assert!(
+        open_metrics
+            .contains("\n# TYPE tanist_leader_changes counter\ntanist_leader_changes_total 0\n")
+    );
     assert!(open_metrics.ends_with("# EOF\n"));
 }
 
 #[test]
 fn outdated_metadata_is_not_shown() {
-    let page = metrics(Duration::from_secs(31)).encode(TextFormat::Prometheus).expect("a page");
-    assert!(!page.contains("tanist_partitions") && !page.contains("broker="), "{page}");
-    assert!(page.contains("tanist_observation_age_seconds{source=\"metadata\"} 31.0\n"), "{page}");
+    let page = metrics(Duration::from_secs(31))
+        .encode(TextFormat::Prometheus)
+        .expect("a page");
+    assert!(
+        !page.contains("tanist_partitions") && !page.contains("broker="),
+        "{page}"
+    );
+    assert!(
+        page.contains("tanist_observation_age_seconds{source=\"metadata\"} 31.0\n"),
+        "{page}"
+    );
 }
 
 #[test]
 fn topics_have_the_metrics_of_kafka_exporter() {
-    let page = metrics(Duration::ZERO).encode(TextFormat::Prometheus).expect("a page");
+    let page = metrics(Duration::ZERO)
+        .encode(TextFormat::Prometheus)
+        .expect("a page");
     let of_topics: String = values(&page)
         .lines()
         .filter(|line| line.starts_with("kafka_"))
@@ -314,14 +418,32 @@ fn topics_have_the_metrics_of_kafka_exporter() {
 fn all_metrics_are_documented() {
     let page = page(TextFormat::Prometheus);
     let mut rows = String::new();
-    for (name, help) in page.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' ')) {
-        let kind = page.lines().find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")));
-        let value = page.lines().find(|line| line.starts_with(name)).unwrap_or_default();
-        let labels = value.split_once('{').map(|(_, rest)| rest.split_once('}').expect("a label").0);
+    for (name, help) in page
+        .lines()
+        .filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '))
+    {
+        let kind = page
+            .lines()
+            .find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")));
+        let value = page
+            .lines()
+            .find(|line| line.starts_with(name))
+            .unwrap_or_default();
+        let labels = value
+            .split_once('{')
+            .map(|(_, rest)| rest.split_once('}').expect("a label").0);
         let labels = labels.into_iter().flat_map(|labels| labels.split(','));
-        let labels: Vec<&str> =
-            labels.map(|label| label.split('=').next().unwrap()).filter(|name| *name != "le").collect();
-        writeln!(rows, "| `{name}` | {} | {} | {help} |", kind.unwrap(), labels.join(", ")).unwrap();
+        let labels: Vec<&str> = labels
+            .map(|label| label.split('=').next().unwrap())
+            .filter(|name| *name != "le")
+            .collect();
+        writeln!(
+            rows,
+            "| `{name}` | {} | {} | {help} |",
+            kind.unwrap(),
+            labels.join(", ")
+        )
+        .unwrap();
     }
     let text = format!("{METRICS_PAGE}{rows}");
     expect_file!["../../../docs/metrics.md"].assert_eq(&text);
@@ -341,11 +463,20 @@ label `broker` is the broker's ID.
 #[test]
 fn alert_rules_and_dashboard_use_only_existing_metrics() {
     let page = page(TextFormat::Prometheus);
-    let existing: BTreeSet<&str> =
-        page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split(['{', ' ']).next()).collect();
+    let existing: BTreeSet<&str> = page
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| line.split(['{', ' ']).next())
+        .collect();
     for (file, text) in [
-        ("tanist-rules.yml", include_str!("../../../config/monitoring/tanist-rules.yml")),
-        ("tanist-dashboard.json", include_str!("../../../config/monitoring/tanist-dashboard.json")),
+        (
+            "tanist-rules.yml",
+            include_str!("../../../config/monitoring/tanist-rules.yml"),
+        ),
+        (
+            "tanist-dashboard.json",
+            include_str!("../../../config/monitoring/tanist-dashboard.json"),
+        ),
     ] {
         let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let used: BTreeSet<&str> = words.filter(|word| word.starts_with("tanist_")).collect();

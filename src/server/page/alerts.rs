@@ -1,4 +1,5 @@
-//! The page `Alerts`: what needs a person now, what would hurt next, and what stops if a broker or a rack fails.
+//! The page `Alerts`: what needs a person now, what would hurt next, and what stops if a broker or
+//! a rack fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,13 +45,21 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         html! { section.part id="losses" { (losses(risks.as_deref())) } },
         html! { section.part id="ended" { (ended(site, status).await) } },
     ];
-    Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Alerts, parts }
+    Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Alerts,
+        parts,
+    }
 }
 
 fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'static str) {
     if status.quorum == Quorum::Lost {
         let headline = "These alerts may be out of date.".to_owned();
-        return (Sign::Unknown, headline, "Tanist's nodes have no leader: the page Cluster shows what this node sees.");
+        return (
+            Sign::Unknown,
+            headline,
+            "Tanist's nodes have no leader: the page Cluster shows what this node sees.",
+        );
     }
     let count = |level| alerts.iter().filter(|alert| alert.level == level).count();
     match (count(AlertLevel::Page), count(AlertLevel::Ticket)) {
@@ -61,9 +70,21 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
             "The page Cluster shows it, and there will be an alert if it lasts.",
         ),
         (0, 0) if alerts.is_empty() => (Sign::Good, "No alert needs you now.".to_owned(), ""),
-        (0, 0) => (Sign::Good, "No alert needs you now.".to_owned(), "What is open can wait."),
-        (0, 1) => (Sign::Good, "No alert needs you now.".to_owned(), "One ticket can wait until the morning."),
-        (0, _) => (Sign::Good, "No alert needs you now.".to_owned(), "The tickets can wait until the morning."),
+        (0, 0) => (
+            Sign::Good,
+            "No alert needs you now.".to_owned(),
+            "What is open can wait.",
+        ),
+        (0, 1) => (
+            Sign::Good,
+            "No alert needs you now.".to_owned(),
+            "One ticket can wait until the morning.",
+        ),
+        (0, _) => (
+            Sign::Good,
+            "No alert needs you now.".to_owned(),
+            "The tickets can wait until the morning.",
+        ),
         (1, _) => (Sign::Bad, "One alert needs you now.".to_owned(), ""),
         (pages, _) => (Sign::Bad, format!("{pages} alerts need you now."), ""),
     }
@@ -95,7 +116,8 @@ fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup
     }
 }
 
-/// Returns the details of an alert. If the last line only leads to its incident, the button beside it does that.
+/// Returns the details of an alert. If the last line only leads to its incident, the button beside
+/// it does that.
 fn details(alert: &Notification) -> Vec<Text> {
     let mut details = AlertText::of(alert).details;
     let incident = alert.incident.map(actions::why);
@@ -105,8 +127,14 @@ fn details(alert: &Notification) -> Vec<Text> {
 
 /// The alerts that have ended according to the newest records, the newest first.
 async fn ended(site: &Site, status: &StatusView) -> Markup {
-    let newest = RequestBody::AuditList { limit: RECORDS_MAX, incident: None, since: None };
-    let OperatorResponse::Records(entries) = site.ask(newest).await else { return html! {} };
+    let newest = RequestBody::AuditList {
+        limit: RECORDS_MAX,
+        incident: None,
+        since: None,
+    };
+    let OperatorResponse::Records(entries) = site.ask(newest).await else {
+        return html! {};
+    };
     let mut last: BTreeMap<&str, &Notification> = BTreeMap::new();
     let mut ended: Vec<(u64, &Notification)> = Vec::new();
     for entry in &entries {
@@ -114,11 +142,16 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
             // Its last state only says that the cause is gone.
             Body::Alert { alert } => {
                 let known = last.entry(&alert.key).or_insert(alert);
-                *known = if known.level < alert.level { alert } else { known };
+                *known = if known.level < alert.level {
+                    alert
+                } else {
+                    known
+                };
             }
-            Body::AlertEnded { key } => {
-                ended.extend(last.remove(key.as_str()).map(|alert| (entry.record.wall_ms, alert)))
-            }
+            Body::AlertEnded { key } => ended.extend(
+                last.remove(key.as_str())
+                    .map(|alert| (entry.record.wall_ms, alert)),
+            ),
             _ => {}
         }
     }
@@ -162,12 +195,15 @@ fn counted(risk: &Risk) -> Markup {
         Risk::InternalTopicOneReplica { topics }
         | Risk::OneReplica { topics }
         | Risk::NoSpareReplica { topics, .. }
-        | Risk::FewReplicas { topics, .. } => {
-            topic_links("Open", render::largest_topics(topics).into_iter().map(|(name, _)| name))
-        }
-        Risk::OneRack { rack, .. } | Risk::UnevenRacks { rack, .. } => {
-            link(only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone()))))
-        }
+        | Risk::FewReplicas { topics, .. } => topic_links(
+            "Open",
+            render::largest_topics(topics)
+                .into_iter()
+                .map(|(name, _)| name),
+        ),
+        Risk::OneRack { rack, .. } | Risk::UnevenRacks { rack, .. } => link(only(|filter| {
+            filter.stops_without = Some(FailureTarget::Rack(rack.clone()))
+        })),
         Risk::StalledReassignment { .. } => link(only(|filter| filter.reassigning = true)),
         Risk::UnevenLeaders { broker, .. } => link(only(|filter| filter.leader = Some(*broker))),
         _ => return html! {},
@@ -227,7 +263,11 @@ fn losses(view: Option<&RisksView>) -> Markup {
 /// Names some topics that stop.
 fn topics(forecast: &FailureForecast) -> Markup {
     const NAMED_MAX: usize = 5;
-    let names: BTreeSet<&String> = forecast.offline.keys().chain(forecast.under_min_isr.keys()).collect();
+    let names: BTreeSet<&String> = forecast
+        .offline
+        .keys()
+        .chain(forecast.under_min_isr.keys())
+        .collect();
     html! {
         @for name in names.iter().take(NAMED_MAX) { a href={ "/topics/" (name) } { (name) } " " }
         @if NAMED_MAX < names.len() { "and " (names.len() - NAMED_MAX) " more" }

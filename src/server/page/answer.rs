@@ -1,4 +1,5 @@
-//! The page after a form: the plan of a change with the button that starts it, or why Tanist did nothing.
+//! The page after a form: the plan of a change with the button that starts it, or why Tanist did
+//! nothing.
 
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
@@ -25,21 +26,35 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
     let parts = match answer {
         OperatorResponse::Change(view) => plan(site, view, attempt),
         OperatorResponse::Refused(RequestRefusal::MissingRole { needed, .. }) => {
-            let sign_in = html! { a.button.main href="/sign-in" { "Sign in" } " " (back(attempt, "Back")) };
+            let sign_in =
+                html! { a.button.main href="/sign-in" { "Sign in" } " " (back(attempt, "Back")) };
             let why = html! { "This needs the role " (needed) "." };
-            vec![parts::verdict_with(Sign::Warning, DID_NOTHING, &why, &sign_in)]
+            vec![parts::verdict_with(
+                Sign::Warning,
+                DID_NOTHING,
+                &why,
+                &sign_in,
+            )]
         }
         OperatorResponse::Refused(RequestRefusal::Change(why)) => {
-            let RefusalParts { why: mut text, instead, patch } = render::refusal_parts(why);
+            let RefusalParts {
+                why: mut text,
+                instead,
+                patch,
+            } = render::refusal_parts(why);
             text.extend(instead.map(|instead| text!(" Instead: {}", instead)));
             let patch = html! { section.part id="answer" { @if let Some(patch) = patch { (parts::text(&patch)) } } };
             vec![refusal(site, &text, attempt, is_temporary(why)), patch]
         }
         OperatorResponse::NotFound(_)
-        | OperatorResponse::Refused(RequestRefusal::AlreadyApproved { .. } | RequestRefusal::OwnRequest { .. }) => {
+        | OperatorResponse::Refused(
+            RequestRefusal::AlreadyApproved { .. } | RequestRefusal::OwnRequest { .. },
+        ) => {
             vec![refusal(site, &parts::full_sentence(&text), attempt, false)]
         }
-        OperatorResponse::Refused(_) | OperatorResponse::NotLeader { .. } | OperatorResponse::NoQuorum { .. } => {
+        OperatorResponse::Refused(_)
+        | OperatorResponse::NotLeader { .. }
+        | OperatorResponse::NoQuorum { .. } => {
             vec![refusal(site, &parts::full_sentence(&text), attempt, true)]
         }
         _ => other(site, answer, &text, attempt),
@@ -50,7 +65,13 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
 /// Shows why a form is not valid.
 pub(super) async fn show_mistake(site: &Site, why: &str, attempt: &Attempt) -> Response {
     let parts = vec![refusal(site, &why.into(), attempt, false)];
-    framed(site, StatusCode::BAD_REQUEST, parts, &format!("{DID_NOTHING}\n{why}")).await
+    framed(
+        site,
+        StatusCode::BAD_REQUEST,
+        parts,
+        &format!("{DID_NOTHING}\n{why}"),
+    )
+    .await
 }
 
 /// Puts the header around the parts. If the node does not answer, shows only the text.
@@ -58,7 +79,11 @@ async fn framed(site: &Site, code: StatusCode, parts: Vec<Markup>, text: &str) -
     let OperatorResponse::Status(status) = site.ask(RequestBody::Status).await else {
         return frame::problem(code, text);
     };
-    let page = Page { title: "Answer".to_owned(), tab: Tab::Changes, parts };
+    let page = Page {
+        title: "Answer".to_owned(),
+        tab: Tab::Changes,
+        parts,
+    };
     (code, Html(site.frame(page, status).html(None))).into_response()
 }
 
@@ -69,13 +94,21 @@ fn back(attempt: &Attempt, label: &str) -> Markup {
 /// "Try again" repeats the request if the reason can pass. Otherwise, it leads back to the form.
 fn refusal(site: &Site, why: &Text, attempt: &Attempt, can_pass: bool) -> Markup {
     let actions = match &attempt.request {
-        Some(request) if can_pass => html! { (attempt.form(request, "Try again")) (back(attempt, "Back")) },
+        Some(request) if can_pass => {
+            html! { (attempt.form(request, "Try again")) (back(attempt, "Back")) }
+        }
         _ => back(attempt, "Try again"),
     };
-    parts::verdict_with(Sign::Warning, DID_NOTHING, &with_controls(why, &site.visitor), &actions)
+    parts::verdict_with(
+        Sign::Warning,
+        DID_NOTHING,
+        &with_controls(why, &site.visitor),
+        &actions,
+    )
 }
 
-/// Returns whether the same request can succeed later, because the reason is the state of the cluster.
+/// Returns whether the same request can succeed later, because the reason is the state of the
+/// cluster.
 fn is_temporary(why: &ChangeRefusal) -> bool {
     matches!(
         why,
@@ -98,16 +131,30 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
 fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
     let summary = &view.summary;
     let (more, actions) = match (summary.id, &summary.waits) {
-        (Some(id), _) if attempt.seen_plan.is_some() => {
-            (text!("The plan has changed since you saw it, so {id} has not started."), changes::buttons(summary, site))
-        }
-        (Some(_), _) => (text!("{}.", render::change_line(summary)), changes::buttons(summary, site)),
+        (Some(id), _) if attempt.seen_plan.is_some() => (
+            text!("The plan has changed since you saw it, so {id} has not started."),
+            changes::buttons(summary, site),
+        ),
+        (Some(_), _) => (
+            text!("{}.", render::change_line(summary)),
+            changes::buttons(summary, site),
+        ),
         (None, Some(ChangeWait::ObserveOnly)) => (render::sentences::observe_only(), html! {}),
-        (None, _) => ("Nothing has been sent yet.".into(), start(site, view, attempt)),
+        (None, _) => (
+            "Nothing has been sent yet.".into(),
+            start(site, view, attempt),
+        ),
     };
-    let (more, actions) = (with_controls(&more, &site.visitor), html! { (actions) (back(attempt, "Back")) });
+    let (more, actions) = (
+        with_controls(&more, &site.visitor),
+        html! { (actions) (back(attempt, "Back")) },
+    );
     vec![
-        parts::verdict(Sign::Waiting, &render::request_text(&summary.request), &more),
+        parts::verdict(
+            Sign::Waiting,
+            &render::request_text(&summary.request),
+            &more,
+        ),
         html! { section.part id="plan" { (changes::facts(view, &site.visitor)) div.actions { (actions) } } },
     ]
 }
@@ -119,7 +166,8 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
     if !parts::may(&site.visitor, &request) {
         return html! {};
     }
-    let may_approve = UserRole::Approver <= site.visitor.role && !changes::needs_second_person(site);
+    let may_approve =
+        UserRole::Approver <= site.visitor.role && !changes::needs_second_person(site);
     let (label, approves) = match view.summary.approvals_needed {
         0 => ("Start this change", false),
         1 if may_approve => ("Approve and start", true),
@@ -127,27 +175,44 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
         _ => ("Request approval", false),
     };
     let seen_plan = approves.then(|| super::forms::fingerprint(view));
-    Attempt { seen_plan, ..attempt.clone() }.form(&request, label)
+    Attempt {
+        seen_plan,
+        ..attempt.clone()
+    }
+    .form(&request, label)
 }
 
 fn other(site: &Site, answer: &OperatorResponse, text: &Text, attempt: &Attempt) -> Vec<Markup> {
     let sign = match answer {
-        OperatorResponse::PendingApproval { .. } | OperatorResponse::MoreApprovalsNeeded { .. } => Sign::Waiting,
+        OperatorResponse::PendingApproval { .. } | OperatorResponse::MoreApprovalsNeeded { .. } => {
+            Sign::Waiting
+        }
         OperatorResponse::OutcomeUnknown => Sign::Unknown,
         _ if ExitStatus::of_answer(answer) == ExitStatus::Yes => Sign::Good,
         _ => Sign::Warning,
     };
     let ((headline, more), lines) = match answer {
-        OperatorResponse::AlertsTested(_) => {
-            (("Tanist has sent a test to each receiver.".to_owned(), Text::default()), text.plain())
-        }
+        OperatorResponse::AlertsTested(_) => (
+            (
+                "Tanist has sent a test to each receiver.".to_owned(),
+                Text::default(),
+            ),
+            text.plain(),
+        ),
         _ => {
-            let (first, lines) = text.split_once(&["\n"]).unwrap_or_else(|| (text.clone(), Text::default()));
+            let (first, lines) = text
+                .split_once(&["\n"])
+                .unwrap_or_else(|| (text.clone(), Text::default()));
             (parts::first_sentence(&first), lines.plain())
         }
     };
     vec![
-        parts::verdict_with(sign, &headline, &with_controls(&more, &site.visitor), &back(attempt, "Back")),
+        parts::verdict_with(
+            sign,
+            &headline,
+            &with_controls(&more, &site.visitor),
+            &back(attempt, "Back"),
+        ),
         html! { section.part id="answer" { @if !lines.trim().is_empty() { (parts::text(&lines)) } } },
     ]
 }

@@ -1,4 +1,5 @@
-//! The audit log: the newest records, or those about a broker, an incident or a change, or from a time on.
+//! The audit log: the newest records, or those about a broker, an incident or a change, or from a
+//! time on.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,11 @@ enum Subject {
 impl Search {
     pub(super) fn at(uri: &Uri) -> Self {
         let field = |name| parameter(uri, name).unwrap_or_default().trim().to_owned();
-        Self { about: field("about"), from: field("from"), first: field("first") }
+        Self {
+            about: field("about"),
+            from: field("from"),
+            first: field("first"),
+        }
     }
 
     fn subject(&self) -> Option<Subject> {
@@ -51,20 +56,35 @@ impl Search {
         if text.is_empty() {
             return Some(Subject::Everything);
         }
-        incident_or_change(text).map(Subject::IncidentOrChange).ok().or_else(|| text.parse().ok().map(Subject::Broker))
+        incident_or_change(text)
+            .map(Subject::IncidentOrChange)
+            .ok()
+            .or_else(|| text.parse().ok().map(Subject::Broker))
     }
 
     /// Says what is wrong with the input.
     fn mistake(&self) -> Option<String> {
         if self.subject().is_none() {
-            return Some(format!("“{}” is no broker, incident or change: write b3, inc-17 or chg-31.", self.about));
+            return Some(format!(
+                "“{}” is no broker, incident or change: write b3, inc-17 or chg-31.",
+                self.about
+            ));
         }
         let is_time = self.from.is_empty() || self.from.parse::<Moment>().is_ok();
-        (!is_time).then(|| format!("“{}” is no time: write 03:12, 2d or 2026-12-22T03:12.", self.from))
+        (!is_time).then(|| {
+            format!(
+                "“{}” is no time: write 03:12, 2d or 2026-12-22T03:12.",
+                self.from
+            )
+        })
     }
 }
 
-pub(super) async fn page(site: &Site, status: &StatusView, search: &Search) -> Result<Page, PageError> {
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    search: &Search,
+) -> Result<Page, PageError> {
     let mistake = search.mistake();
     let subject = search.subject().filter(|_| mistake.is_none());
     let entries = match subject {
@@ -76,10 +96,16 @@ pub(super) async fn page(site: &Site, status: &StatusView, search: &Search) -> R
         // People want to read on from this time.
         records.reverse();
     }
-    let sign = if mistake.is_some() { Sign::Warning } else { Sign::Good };
+    let sign = if mistake.is_some() {
+        Sign::Warning
+    } else {
+        Sign::Good
+    };
     let headline = mistake.unwrap_or_else(|| match subject {
         _ if records.is_empty() => "There are no such records.".to_owned(),
-        None | Some(Subject::Everything) => format!("The audit log has {} records.", status.audit.index),
+        None | Some(Subject::Everything) => {
+            format!("The audit log has {} records.", status.audit.index)
+        }
         Some(_) => format!("This is what Tanist recorded about {}.", search.about),
     });
     let more = html! {
@@ -104,7 +130,11 @@ pub(super) async fn page(site: &Site, status: &StatusView, search: &Search) -> R
         }
     };
     let verdict = parts::verdict_with(sign, &headline, &more, &buttons);
-    Ok(Page { title: "Audit log".to_owned(), tab: Tab::Audit, parts: vec![verdict, found] })
+    Ok(Page {
+        title: "Audit log".to_owned(),
+        tab: Tab::Audit,
+        parts: vec![verdict, found],
+    })
 }
 
 /// Links to the records before and after these.
@@ -119,7 +149,11 @@ fn neighbours(oldest: RecordIndex, newest: RecordIndex, last: RecordIndex) -> Ma
 }
 
 /// Returns the first record to show, if somebody asks for a time or a number.
-async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Result<Option<RecordIndex>, PageError> {
+async fn first_record(
+    site: &Site,
+    status: &StatusView,
+    search: &Search,
+) -> Result<Option<RecordIndex>, PageError> {
     let moment = search.from.parse::<Moment>().ok();
     let Some(from_ms) = moment.and_then(|moment| moment_ms(moment, status.now_wall_ms)) else {
         return Ok(search.first.parse().ok().map(RecordIndex));
@@ -127,8 +161,15 @@ async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Resu
     let (mut low, mut high) = (1, status.audit.index.0.saturating_add(1));
     while low < high {
         let middle = low.midpoint(high);
-        match site.ask(RequestBody::AuditShow { index: RecordIndex(middle) }).await {
-            OperatorResponse::Record(entry) if entry.record.wall_ms < from_ms => low = middle.saturating_add(1),
+        match site
+            .ask(RequestBody::AuditShow {
+                index: RecordIndex(middle),
+            })
+            .await
+        {
+            OperatorResponse::Record(entry) if entry.record.wall_ms < from_ms => {
+                low = middle.saturating_add(1)
+            }
             OperatorResponse::Record(_) => high = middle,
             other => return Err(PageError::Unanswered(Box::new(other))),
         }
@@ -137,25 +178,42 @@ async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Resu
 }
 
 /// Returns records, newest first: the first ones from `first` on, or else the newest ones.
-async fn find(site: &Site, subject: Subject, first: Option<RecordIndex>) -> Result<Vec<AuditEntry>, PageError> {
+async fn find(
+    site: &Site,
+    subject: Subject,
+    first: Option<RecordIndex>,
+) -> Result<Vec<AuditEntry>, PageError> {
     let incidents = match subject {
         Subject::Everything => vec![None],
         Subject::IncidentOrChange(id) => vec![Some(id)],
         Subject::Broker(broker) => {
             let all = list_incidents(site).await?.incidents;
-            all.iter().filter(|incident| incident.broker == broker).map(|incident| Some(incident.id)).collect()
+            all.iter()
+                .filter(|incident| incident.broker == broker)
+                .map(|incident| Some(incident.id))
+                .collect()
         }
     };
     let mut found = BTreeMap::new();
     for incident in incidents {
-        let list = RequestBody::AuditList { limit: RECORDS_MAX, incident, since: first };
+        let list = RequestBody::AuditList {
+            limit: RECORDS_MAX,
+            incident,
+            since: first,
+        };
         match site.ask(list).await {
-            OperatorResponse::Records(entries) => found.extend(entries.into_iter().map(|entry| (entry.index, entry))),
+            OperatorResponse::Records(entries) => {
+                found.extend(entries.into_iter().map(|entry| (entry.index, entry)))
+            }
             other => return Err(PageError::Unanswered(Box::new(other))),
         }
     }
     let limit = usize::try_from(RECORDS_MAX).unwrap_or(usize::MAX);
-    let surplus = if first.is_some() { 0 } else { found.len().saturating_sub(limit) };
+    let surplus = if first.is_some() {
+        0
+    } else {
+        found.len().saturating_sub(limit)
+    };
     let mut entries: Vec<AuditEntry> = found.into_values().skip(surplus).take(limit).collect();
     entries.reverse();
     Ok(entries)
@@ -170,14 +228,30 @@ pub(super) async fn export(site: Site) -> Response {
     let others = unfold((site, next), |(site, next)| async move {
         let read = read_on(&site, next?).await;
         let next = read.as_ref().ok().and_then(|(_, next)| *next);
-        Some((read.map(|(lines, _)| lines).map_err(|_| "the node no longer answers"), (site, next)))
+        Some((
+            read.map(|(lines, _)| lines)
+                .map_err(|_| "the node no longer answers"),
+            (site, next),
+        ))
     });
-    let headers =
-        [(CONTENT_TYPE, "application/x-ndjson"), (CONTENT_DISPOSITION, "attachment; filename=\"tanist-audit.ndjson\"")];
-    (headers, Body::from_stream(once(future::ready(Ok(lines))).chain(others))).into_response()
+    let headers = [
+        (CONTENT_TYPE, "application/x-ndjson"),
+        (
+            CONTENT_DISPOSITION,
+            "attachment; filename=\"tanist-audit.ndjson\"",
+        ),
+    ];
+    (
+        headers,
+        Body::from_stream(once(future::ready(Ok(lines))).chain(others)),
+    )
+        .into_response()
 }
 
-async fn read_on(site: &Site, from: RecordIndex) -> Result<(Bytes, Option<RecordIndex>), PageError> {
+async fn read_on(
+    site: &Site,
+    from: RecordIndex,
+) -> Result<(Bytes, Option<RecordIndex>), PageError> {
     match site.ask(RequestBody::AuditExport { from }).await {
         OperatorResponse::ExportPage { lines, next } => {
             let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();

@@ -31,10 +31,24 @@ const HISTORY_ROWS_MAX: usize = 15;
 /// The hours that one can choose for planned work.
 const MAINTENANCE_HOURS: [u64; 3] = [2, 8, 24];
 
-pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Result<Page, PageError> {
-    let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else { return Err(PageError::NotFound) };
-    let check = RestartCheck { broker: id, interruption: Interruption::Forbidden };
-    let filter = EventFilter { since: HISTORY, topic: None, partition: None, broker: Some(id) };
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    id: BrokerId,
+) -> Result<Page, PageError> {
+    let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else {
+        return Err(PageError::NotFound);
+    };
+    let check = RestartCheck {
+        broker: id,
+        interruption: Interruption::Forbidden,
+    };
+    let filter = EventFilter {
+        since: HISTORY,
+        topic: None,
+        partition: None,
+        broker: Some(id),
+    };
     let (check, brokers, capacity, events, last_hour) = tokio::join!(
         site.ask(RequestBody::RestartCheck(check)),
         site.ask(RequestBody::Brokers),
@@ -43,9 +57,17 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
         chart::last_hour(site, TrendQuery::Broker(id)),
     );
     let (sign, headline) = verdict(broker, status);
-    let rack = broker.rack.as_ref().map(|rack| format!(" and in rack {rack}")).unwrap_or_default();
+    let rack = broker
+        .rack
+        .as_ref()
+        .map(|rack| format!(" and in rack {rack}"))
+        .unwrap_or_default();
     let more = format!("For Kafka, it is {}{rack}.", broker.state);
-    let mut disks = if let OperatorResponse::Capacity(view) = capacity { view.disks } else { Vec::new() };
+    let mut disks = if let OperatorResponse::Capacity(view) = capacity {
+        view.disks
+    } else {
+        Vec::new()
+    };
     disks.retain(|disk| disk.broker == id);
     let parts = vec![
         parts::verdict(
@@ -56,7 +78,11 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
         answers(
             broker,
             status,
-            if let OperatorResponse::RestartCheck(view) = &check { Some(view) } else { None },
+            if let OperatorResponse::RestartCheck(view) = &check {
+                Some(view)
+            } else {
+                None
+            },
             &site.visitor,
         ),
         last_hour,
@@ -68,7 +94,11 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
         service(id, status, &site.visitor),
         history("What this node has seen in the last 7 days.", &events),
     ];
-    Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts })
+    Ok(Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Cluster,
+        parts,
+    })
 }
 
 fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
@@ -79,17 +109,34 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
     if broker.is_unreachable() {
         return (Sign::Bad, format!("{id} does not answer."));
     }
-    let incident = status.incidents.iter().find(|incident| incident.broker == id);
+    let incident = status
+        .incidents
+        .iter()
+        .find(|incident| incident.broker == id);
     if incident.is_some_and(|incident| incident.failback.is_some()) {
-        return (Sign::Waiting, format!("{id} is back, and will lead its partitions again."));
+        return (
+            Sign::Waiting,
+            format!("{id} is back, and will lead its partitions again."),
+        );
     }
     if incident.is_some() {
         return (Sign::Waiting, format!("{id} has an open incident."));
     }
-    (Sign::Good, format!("{id} works, and leads {}.", render::count_text(broker.partitions_led, "partition")))
+    (
+        Sign::Good,
+        format!(
+            "{id} works, and leads {}.",
+            render::count_text(broker.partitions_led, "partition")
+        ),
+    )
 }
 
-fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheckView>, visitor: &Visitor) -> Markup {
+fn answers(
+    broker: &BrokerView,
+    status: &StatusView,
+    check: Option<&RestartCheckView>,
+    visitor: &Visitor,
+) -> Markup {
     let incidents = render::overview(status, None, &[]).incidents;
     let incident = incidents.iter().find(|open| open.broker == broker.id);
     html! {
@@ -145,7 +192,9 @@ fn in_seconds(time: Duration) -> Duration {
 /// Compares the broker with the mean of all brokers.
 fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
     let Some(view) = view else { return html! {} };
-    let Some(own) = view.brokers.iter().find(|broker| broker.id == id) else { return html! {} };
+    let Some(own) = view.brokers.iter().find(|broker| broker.id == id) else {
+        return html! {};
+    };
     let count = u64::try_from(view.brokers.len()).unwrap_or(1).max(1);
     let sum = |value: fn(&BrokerReplicasView) -> u64| view.brokers.iter().map(value).sum::<u64>();
     // Small numbers need a decimal.
@@ -193,7 +242,13 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     let brokers = [id].into();
     let (request, label) = match status.demotions.contains_key(&id) {
         true => (ChangeRequest::Promote { brokers }, "Plan the promotion"),
-        false => (ChangeRequest::Demote { brokers, end: DemotionEnd::OnRequest }, "Plan the demotion"),
+        false => (
+            ChangeRequest::Demote {
+                brokers,
+                end: DemotionEnd::OnRequest,
+            },
+            "Plan the demotion",
+        ),
     };
     let hours = html! {
         select name="/begin_maintenance/lasts_ms" aria-label="How long" {
@@ -206,7 +261,9 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             h2 { "Take " (id) " out of service" }
             article.change.brief id="demotion" {
                 div { h3 { "Only as a leader" } " "
-                    p.soft { "Other brokers lead the partitions of a demoted broker. Kafka copies no data." }
+                    p.soft {
+                        "Other brokers lead the partitions of a demoted broker. Kafka copies no \
+                         data." }
                 }
                 (parts::button(visitor, &RequestBody::Change(ChangeCommand::preview(request)), label, false))
             }
@@ -222,7 +279,9 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             }
             article.change.brief id="drain" {
                 div { h3 { "For good, or for new disks" } " "
-                    p.soft { "A drain moves all replicas to other brokers. Tanist first shows what it costs." }
+                    p.soft {
+                        "A drain moves all replicas to other brokers. Tanist first shows what it \
+                         costs." }
                 }
                 (parts::button(visitor, &drain, "Plan the drain", false))
             }
@@ -232,7 +291,11 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
 
 /// Lists the answer to a request for events, the newest first.
 pub(super) fn history(note: &str, events: &OperatorResponse) -> Markup {
-    let rows = if let OperatorResponse::Events(view) = events { render::event_rows(view) } else { Vec::new() };
+    let rows = if let OperatorResponse::Events(view) = events {
+        render::event_rows(view)
+    } else {
+        Vec::new()
+    };
     html! {
         section.part id="history" {
             (parts::heading("History", note))

@@ -8,7 +8,9 @@ use super::partitions;
 use super::parts::{self, Sign, with_reason};
 use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView};
+use tanist_model::change::{
+    ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
+};
 use tanist_model::operator::view::{PlanState, PlanView, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
 use tanist_text::render::{self, Style};
@@ -21,25 +23,50 @@ const ENDED_MAX: usize = 20;
 const PLAN_COLUMNS: u16 = 90;
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
-    let (changes, plans) =
-        tokio::join!(site.ask(RequestBody::Change(ChangeCommand::List)), site.ask(RequestBody::PlanList));
-    let changes = if let OperatorResponse::Changes(changes) = changes { changes } else { Vec::new() };
-    let plans = if let OperatorResponse::Plans(plans) = plans { plans } else { Vec::new() };
-    let plans: Vec<&PlanView> =
-        plans.iter().filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. })).collect();
-    let is_waiting = |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-    let is_active =
-        |change: &&ChangeSummary| matches!(change.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
+    let (changes, plans) = tokio::join!(
+        site.ask(RequestBody::Change(ChangeCommand::List)),
+        site.ask(RequestBody::PlanList)
+    );
+    let changes = if let OperatorResponse::Changes(changes) = changes {
+        changes
+    } else {
+        Vec::new()
+    };
+    let plans = if let OperatorResponse::Plans(plans) = plans {
+        plans
+    } else {
+        Vec::new()
+    };
+    let plans: Vec<&PlanView> = plans
+        .iter()
+        .filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }))
+        .collect();
+    let is_waiting =
+        |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+    let is_active = |change: &&ChangeSummary| {
+        matches!(
+            change.status,
+            ChangeStatus::Running | ChangeStatus::Paused { .. }
+        )
+    };
     let mut waiting = Vec::new();
-    for id in changes.iter().filter(is_waiting).filter_map(|change| change.id) {
-        if let OperatorResponse::Change(view) = site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await
+    for id in changes
+        .iter()
+        .filter(is_waiting)
+        .filter_map(|change| change.id)
+    {
+        if let OperatorResponse::Change(view) = site
+            .ask(RequestBody::Change(ChangeCommand::Show { change: id }))
+            .await
         {
             waiting.push(view);
         }
     }
     let active: Vec<&ChangeSummary> = changes.iter().filter(is_active).collect();
-    let ended: Vec<&ChangeSummary> =
-        changes.iter().filter(|change| !is_waiting(change) && !is_active(change)).collect();
+    let ended: Vec<&ChangeSummary> = changes
+        .iter()
+        .filter(|change| !is_waiting(change) && !is_active(change))
+        .collect();
     let (sign, headline) = match (waiting.len() + plans.len(), active.len()) {
         (0, 0) => (Sign::Good, "No change is waiting or running.".to_owned()),
         (0, 1) => (Sign::Waiting, "One change is running.".to_owned()),
@@ -65,12 +92,19 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         } } },
         html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, site)) } },
     ];
-    Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Changes, parts }
+    Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Changes,
+        parts,
+    }
 }
 
 /// The page of one change: its plan, and what it has done beside the forecast.
 pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<Page, PageError> {
-    let view = match site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await {
+    let view = match site
+        .ask(RequestBody::Change(ChangeCommand::Show { change: id }))
+        .await
+    {
         OperatorResponse::Change(view) => view,
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
@@ -82,7 +116,9 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
     );
     let headline = render::request_text(&view.summary.request);
     let sign = match view.summary.status {
-        ChangeStatus::AwaitingApproval { .. } | ChangeStatus::Running | ChangeStatus::Paused { .. } => Sign::Waiting,
+        ChangeStatus::AwaitingApproval { .. }
+        | ChangeStatus::Running
+        | ChangeStatus::Paused { .. } => Sign::Waiting,
         ChangeStatus::Done => Sign::Good,
         _ => Sign::Warning,
     };
@@ -97,8 +133,20 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
             }
         }
     };
-    let parts = vec![parts::verdict_with(sign, &headline, &with_controls(&more, &site.visitor), &actions), plan];
-    Ok(Page { title: id.to_string(), tab: Tab::Changes, parts })
+    let parts = vec![
+        parts::verdict_with(
+            sign,
+            &headline,
+            &with_controls(&more, &site.visitor),
+            &actions,
+        ),
+        plan,
+    ];
+    Ok(Page {
+        title: id.to_string(),
+        tab: Tab::Changes,
+        parts,
+    })
 }
 
 /// A failover or failback that waits for a person.
@@ -117,7 +165,9 @@ fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
 
 /// A change that waits for a person, with its whole plan.
 fn change(view: &ChangeView, site: &Site) -> Markup {
-    let Some(id) = view.summary.id else { return html! {} };
+    let Some(id) = view.summary.id else {
+        return html! {};
+    };
     html! {
         article.change id=(id) {
             div.part {
@@ -146,8 +196,12 @@ pub(super) fn facts(view: &ChangeView, visitor: &Visitor) -> Markup {
 }
 
 fn running(summary: &ChangeSummary, site: &Site) -> Markup {
-    let Some(id) = summary.id else { return html! {} };
-    let percent = summary.copying.map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
+    let Some(id) = summary.id else {
+        return html! {};
+    };
+    let percent = summary
+        .copying
+        .map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
     html! {
         article.change.brief id=(id) {
             div.part {
@@ -175,15 +229,24 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
 
 /// Returns whether people may not approve their own requests.
 pub(super) fn needs_second_person(site: &Site) -> bool {
-    site.options.settings.get("approval.second_person").is_some_and(|value| value == "true")
+    site.options
+        .settings
+        .get("approval.second_person")
+        .is_some_and(|value| value == "true")
 }
 
 /// What people can do with a change now.
 pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     let visitor = &site.visitor;
-    let is_own = summary.by.person() == Some(&visitor.person) && !summary.by_assistant && needs_second_person(site);
-    let Some(change) = summary.id else { return html! {} };
-    let button = |command, label, is_main| parts::button(visitor, &RequestBody::Change(command), label, is_main);
+    let is_own = summary.by.person() == Some(&visitor.person)
+        && !summary.by_assistant
+        && needs_second_person(site);
+    let Some(change) = summary.id else {
+        return html! {};
+    };
+    let button = |command, label, is_main| {
+        parts::button(visitor, &RequestBody::Change(command), label, is_main)
+    };
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
             @if !is_own && !summary.approvals.contains(&visitor.person) { (button(ChangeCommand::Approve { change }, "Approve", true)) }
@@ -191,34 +254,49 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
             @if visitor.role < UserRole::Approver { a href="/sign-in" { "Sign in" } " as an approver to start it." }
         },
         ChangeStatus::Running => {
-            let pause = RequestBody::Change(ChangeCommand::Pause { change, reason: Reason::to_fill_in() });
+            let pause = RequestBody::Change(ChangeCommand::Pause {
+                change,
+                reason: Reason::to_fill_in(),
+            });
             html! { (with_reason(visitor, &pause, "/change/pause/reason", "Pause")) (reject(visitor, change, "End")) }
         }
         ChangeStatus::Paused { .. } => html! {
             (button(ChangeCommand::Resume { change }, "Continue", true)) (reject(visitor, change, "End"))
         },
-        ChangeStatus::Done if can_be_undone(&summary.request) => {
-            button(ChangeCommand::preview(ChangeRequest::Undo { change }), "Undo", false)
-        }
+        ChangeStatus::Done if can_be_undone(&summary.request) => button(
+            ChangeCommand::preview(ChangeRequest::Undo { change }),
+            "Undo",
+            false,
+        ),
         ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }
             if summary.replaced_by.is_none() =>
         {
-            button(ChangeCommand::preview(summary.request.clone()), "Try again", false)
+            button(
+                ChangeCommand::preview(summary.request.clone()),
+                "Try again",
+                false,
+            )
         }
         _ => html! {},
     }
 }
 
 fn reject(visitor: &Visitor, change: ChangeId, label: &str) -> Markup {
-    let request = RequestBody::Change(ChangeCommand::Reject { change, reason: Reason::to_fill_in() });
+    let request = RequestBody::Change(ChangeCommand::Reject {
+        change,
+        reason: Reason::to_fill_in(),
+    });
     with_reason(visitor, &request, "/change/reject/reason", label)
 }
 
-/// Kafka can remove neither partitions nor, without losing records, topics. Settings of Tanist have a page of their own.
+/// Kafka can remove neither partitions nor, without losing records, topics. Settings of Tanist have
+/// a page of their own.
 fn can_be_undone(request: &ChangeRequest) -> bool {
     !matches!(
         request,
-        ChangeRequest::Partitions { .. } | ChangeRequest::Create { .. } | ChangeRequest::TanistSetting { .. }
+        ChangeRequest::Partitions { .. }
+            | ChangeRequest::Create { .. }
+            | ChangeRequest::TanistSetting { .. }
     )
 }
 

@@ -6,11 +6,14 @@ use super::parts;
 use super::site::Site;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
 use tanist_model::operator::event::{ClusterChange, EventFilter};
-use tanist_model::operator::trend::{KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView};
+use tanist_model::operator::trend::{
+    KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView,
+};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::{self, sentences, trends as text};
 
-/// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of it empty.
+/// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of
+/// it empty.
 const WIDTHS: [usize; 3] = [20, 60, POINTS];
 
 /// The height of a chart in its own coordinates. One point is 1 wide.
@@ -19,7 +22,8 @@ const HEIGHT: u64 = 100;
 /// The line in a row joins this many points, so that a list of 200 groups stays small.
 const SMALL_LINE_POINTS_MAX: usize = 30;
 
-/// More marks could not be told apart. Those about the page's own broker or topic come first, then the newest ones.
+/// More marks could not be told apart. Those about the page's own broker or topic come first, then
+/// the newest ones.
 const MARKS_MAX: usize = 8;
 
 /// Enough for a rolling restart of a large cluster.
@@ -42,7 +46,11 @@ struct TimeAxis {
 
 /// Returns `None` if Tanist does not answer.
 pub(super) async fn ask(site: &Site, query: TrendQuery) -> Option<TrendsView> {
-    if let OperatorResponse::Trends(view) = site.ask(RequestBody::Trends(query)).await { Some(view) } else { None }
+    if let OperatorResponse::Trends(view) = site.ask(RequestBody::Trends(query)).await {
+        Some(view)
+    } else {
+        None
+    }
 }
 
 /// Returns the part of a page with all charts of a broker, a topic or a group.
@@ -54,11 +62,21 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
     marks.sort_by_key(|mark| (mark.is_own, mark.wall_ms));
     marks.drain(..marks.len().saturating_sub(MARKS_MAX));
     marks.sort_by_key(|mark| mark.wall_ms);
-    let note = match view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0) {
-        0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag."
+    let note = match view
+        .trends
+        .iter()
+        .map(|trend| trend.points.len())
+        .max()
+        .unwrap_or(0)
+    {
+        0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those \
+              with traffic or lag."
             .to_owned(),
         POINTS => "Times are in UTC.".to_owned(),
-        known => format!("Tanist has values since {} UTC.", text::minute_text(axis.time_of(known - 1))),
+        known => format!(
+            "Tanist has values since {} UTC.",
+            text::minute_text(axis.time_of(known - 1))
+        ),
     };
     html! { section.part id="last-hour" {
         (parts::heading("The last hour", &note))
@@ -70,7 +88,8 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
     } }
 }
 
-/// Returns the incidents of the last hour, the changes that Tanist has carried out, and those of topics, also by other tools.
+/// Returns the incidents of the last hour, the changes that Tanist has carried out, and those of
+/// topics, also by other tools.
 async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
     let (broker, topic) = match query {
         TrendQuery::Broker(broker) => (Some(*broker), None),
@@ -79,31 +98,63 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
     };
     let has_subject = broker.is_some() || topic.is_some();
     let (incidents, changes, events) = tokio::join!(
-        site.ask(RequestBody::Incidents { since: KEPT_FOR, limit: INCIDENTS_MAX }),
+        site.ask(RequestBody::Incidents {
+            since: KEPT_FOR,
+            limit: INCIDENTS_MAX
+        }),
         site.ask(RequestBody::Change(ChangeCommand::List)),
-        site.ask(RequestBody::Events(EventFilter { since: KEPT_FOR, topic, partition: None, broker })),
+        site.ask(RequestBody::Events(EventFilter {
+            since: KEPT_FOR,
+            topic,
+            partition: None,
+            broker
+        })),
     );
     let mut marks = Vec::new();
     if let OperatorResponse::Incidents(view) = incidents {
         marks.extend(view.incidents.iter().map(|incident| {
-            let text = format!("{}: {}", incident.id, sentences::past_problem(incident.kind, incident.broker));
-            Mark { wall_ms: incident.began_wall_ms, kind: "bad", text, is_own: broker == Some(incident.broker) }
+            let text = format!(
+                "{}: {}",
+                incident.id,
+                sentences::past_problem(incident.kind, incident.broker)
+            );
+            Mark {
+                wall_ms: incident.began_wall_ms,
+                kind: "bad",
+                text,
+                is_own: broker == Some(incident.broker),
+            }
         }));
     }
     if let OperatorResponse::Changes(changes) = changes {
         let started = changes.iter().filter(|change| {
             use ChangeStatus::{Done, Failed, Paused, Running};
-            matches!(change.status, Running | Paused { .. } | Done | Failed { .. })
+            matches!(
+                change.status,
+                Running | Paused { .. } | Done | Failed { .. }
+            )
         });
         marks.extend(started.filter_map(|change| {
-            let text = format!("{} was requested: {}", change.id?, render::request_text(&change.request));
-            Some(Mark { wall_ms: change.requested_wall_ms, kind: "wait", text, is_own: false })
+            let text = format!(
+                "{} was requested: {}",
+                change.id?,
+                render::request_text(&change.request)
+            );
+            Some(Mark {
+                wall_ms: change.requested_wall_ms,
+                kind: "wait",
+                text,
+                is_own: false,
+            })
         }));
     }
     if let OperatorResponse::Events(mut view) = events {
         use ClusterChange::{PartitionsAdded, ReplicasAdded, TopicSetting};
         view.events.retain(|event| {
-            matches!(event.change, TopicSetting { .. } | PartitionsAdded { .. } | ReplicasAdded { .. })
+            matches!(
+                event.change,
+                TopicSetting { .. } | PartitionsAdded { .. } | ReplicasAdded { .. }
+            )
         });
         // A change can have many events, and the chart cannot tell those of one point apart.
         view.events.dedup_by_key(|event| event.wall_ms / STEP_MS);
@@ -147,11 +198,16 @@ fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
 
 /// Returns the small line of one of the trends, for a row of a list.
 pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
-    let Some(trend) = view.trends.iter().find(|trend| trend.of == name) else { return html! {} };
+    let Some(trend) = view.trends.iter().find(|trend| trend.of == name) else {
+        return html! {};
+    };
     let width = TimeAxis::of(view).width;
     let joined = width.div_ceil(SMALL_LINE_POINTS_MAX);
-    let points: Vec<Option<u32>> =
-        trend.points.chunks(joined).map(|some| some.iter().copied().max().flatten()).collect();
+    let points: Vec<Option<u32>> = trend
+        .points
+        .chunks(joined)
+        .map(|some| some.iter().copied().max().flatten())
+        .collect();
     let (line, _) = paths(&points, width / joined, top_of(trend));
     html! {
         svg.small-line role="img" aria-label=(text::summary(trend)) viewBox={ "0 0 " (width / joined) " " (HEIGHT) } preserveAspectRatio="none" {
@@ -160,7 +216,8 @@ pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
     }
 }
 
-/// Returns the value at the top of a chart. Values that are normal stay near the bottom, so that noise does not alarm.
+/// Returns the value at the top of a chart. Values that are normal stay near the bottom, so that
+/// noise does not alarm.
 fn top_of(trend: &Trend) -> u32 {
     let lowest = match trend.measure {
         Measure::LagSeconds => 60,
@@ -173,15 +230,25 @@ fn top_of(trend: &Trend) -> u32 {
     trend.highest().unwrap_or(0).max(lowest)
 }
 
-/// Returns the line through the points, and the area below it. Both have a gap where a value is not known.
+/// Returns the line through the points, and the area below it. Both have a gap where a value is not
+/// known.
 fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, String) {
-    let placed: Vec<(usize, Option<u32>)> = (0..width).rev().zip(newest_first.iter().copied()).collect();
+    let placed: Vec<(usize, Option<u32>)> =
+        (0..width).rev().zip(newest_first.iter().copied()).collect();
     let (mut line, mut area) = (String::new(), String::new());
     for run in placed.split(|(_, point)| point.is_none()) {
-        let height = |point: &Option<u32>| HEIGHT - u64::from(point.unwrap_or(0).min(top)) * HEIGHT / u64::from(top);
-        let (Some((newest, _)), Some((oldest, _))) = (run.first(), run.last()) else { continue };
-        // Each point stands at the end of its 30 s. A flat piece after the newest one would look like a turn for the better.
-        let corners: Vec<String> = run.iter().map(|(x, point)| format!("{} {}", x + 1, height(point))).collect();
+        let height = |point: &Option<u32>| {
+            HEIGHT - u64::from(point.unwrap_or(0).min(top)) * HEIGHT / u64::from(top)
+        };
+        let (Some((newest, _)), Some((oldest, _))) = (run.first(), run.last()) else {
+            continue;
+        };
+        // Each point stands at the end of its 30 s. A flat piece after the newest one would look
+        // like a turn for the better.
+        let corners: Vec<String> = run
+            .iter()
+            .map(|(x, point)| format!("{} {}", x + 1, height(point)))
+            .collect();
         let outline = format!("M{}H{oldest}", corners.join(" "));
         area += &format!("{outline}V{HEIGHT}H{}z", newest + 1);
         line += &outline;
@@ -191,16 +258,25 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
 
 impl TimeAxis {
     fn of(view: &TrendsView) -> Self {
-        let known = view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0);
+        let known = view
+            .trends
+            .iter()
+            .map(|trend| trend.points.len())
+            .max()
+            .unwrap_or(0);
         Self {
             newest_wall_ms: view.newest_wall_ms,
-            width: WIDTHS.into_iter().find(|width| known <= *width).unwrap_or(POINTS),
+            width: WIDTHS
+                .into_iter()
+                .find(|width| known <= *width)
+                .unwrap_or(POINTS),
         }
     }
 
     /// Returns when the point with this index begins.
     fn time_of(&self, age: usize) -> u64 {
-        self.newest_wall_ms.saturating_sub(u64::try_from(age).unwrap_or(0).saturating_mul(STEP_MS))
+        self.newest_wall_ms
+            .saturating_sub(u64::try_from(age).unwrap_or(0).saturating_mul(STEP_MS))
     }
 
     fn begin_wall_ms(&self) -> u64 {
@@ -229,7 +305,13 @@ mod tests {
 
     #[test]
     fn marks_stand_at_their_time() {
-        let axis = TimeAxis { newest_wall_ms: 3_570_000, width: POINTS };
-        assert_eq!([0, 900_000, 3_590_000, 9_000_000].map(|at| axis.percent(at)), ["0.0%", "25.0%", "99.7%", "100.0%"]);
+        let axis = TimeAxis {
+            newest_wall_ms: 3_570_000,
+            width: POINTS,
+        };
+        assert_eq!(
+            [0, 900_000, 3_590_000, 9_000_000].map(|at| axis.percent(at)),
+            ["0.0%", "25.0%", "99.7%", "100.0%"]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The page `Chat`: the conversation of `tanist chat`. The form itself remembers it, so the node needs no sessions.
+//! The page `Chat`: the conversation of `tanist chat`. The form itself remembers it, so the node
+//! needs no sessions.
 
 use std::convert::Infallible;
 use std::io;
@@ -34,7 +35,8 @@ const SAID_CHARS_MAX: usize = 1000;
 /// The form sends the whole conversation each time, with up to three bytes for each of these.
 const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 4;
 
-/// Marks the place of the newest answer in the page. No text can contain it, because `<` is escaped.
+/// Marks the place of the newest answer in the page. No text can contain it, because `<` is
+/// escaped.
 const ANSWER_PLACE: &str = "<!-- answer -->";
 
 const EXAMPLES: [&str; 4] = [
@@ -58,7 +60,11 @@ struct Turn {
 
 /// The page before the first question.
 pub(super) fn page() -> Page {
-    Page { title: "Chat".to_owned(), tab: Tab::Chat, parts: vec![intro(), composer(&Talk::default(), None)] }
+    Page {
+        title: "Chat".to_owned(),
+        tab: Tab::Chat,
+        parts: vec![intro(), composer(&Talk::default(), None)],
+    }
 }
 
 /// Answers what somebody has typed, and returns the page with the whole conversation.
@@ -73,34 +79,62 @@ pub(super) async fn say(
         return forms::foreign();
     }
     let mut talk = Talk::open(&body, &server.seal).unwrap_or_default();
-    let said: String = forms::field(&body, "say").unwrap_or_default().chars().take(SAID_CHARS_MAX).collect();
+    let said: String = forms::field(&body, "say")
+        .unwrap_or_default()
+        .chars()
+        .take(SAID_CHARS_MAX)
+        .collect();
     let status = match site.ask(RequestBody::Status).await {
         OperatorResponse::Status(status) => status,
         other => return PageError::Unanswered(Box::new(other)).into_response(),
     };
-    // Browsers show a page while it arrives. So the answer follows the part before it word by word, also without JavaScript.
+    // Browsers show a page while it arrives. So the answer follows the part before it word by word,
+    // also without JavaScript.
     let (sender, parts) = mpsc::unbounded();
     let answer = async move {
         let halves = |talk: &Talk| {
-            let parts = vec![intro(), turns(talk, &said), composer(talk, Some(&server.seal))];
-            let html = site.frame(Page { parts, ..page() }, status.clone()).html(None);
+            let parts = vec![
+                intro(),
+                turns(talk, &said),
+                composer(talk, Some(&server.seal)),
+            ];
+            let html = site
+                .frame(Page { parts, ..page() }, status.clone())
+                .html(None);
             let (before, after) = html.split_once(ANSWER_PLACE).unwrap_or_default();
             (before.to_owned(), after.to_owned())
         };
-        let mut out = GrowingAnswer { page: sender, text: String::new(), sent_bytes: 0 };
+        let mut out = GrowingAnswer {
+            page: sender,
+            text: String::new(),
+            sent_bytes: 0,
+        };
         out.send(halves(&talk).0);
-        let style =
-            OutputStyle { format: OutputFormat::Table, style: Style::plain(ANSWER_COLUMNS), terminal_lines: None };
-        if let Err(error) = talk.conversation.answer(&mut &site, &said, style, &mut out).await {
+        let style = OutputStyle {
+            format: OutputFormat::Table,
+            style: Style::plain(ANSWER_COLUMNS),
+            terminal_lines: None,
+        };
+        if let Err(error) = talk
+            .conversation
+            .answer(&mut &site, &said, style, &mut out)
+            .await
+        {
             out.text.push_str(&format!("{error:#}"));
         }
         out.send_text();
-        talk.remember(Turn { said: said.clone(), answer: std::mem::take(&mut out.text) });
+        talk.remember(Turn {
+            said: said.clone(),
+            answer: std::mem::take(&mut out.text),
+        });
         out.send(halves(&talk).1);
     };
     // If the reader leaves, the answer stops.
     let answer = stream::once(answer).filter_map(|()| async { None });
-    Html(Body::from_stream(stream::select(parts, answer).map(Ok::<String, Infallible>))).into_response()
+    Html(Body::from_stream(
+        stream::select(parts, answer).map(Ok::<String, Infallible>),
+    ))
+    .into_response()
 }
 
 /// Sends an answer to the browser while it is written.
@@ -117,7 +151,9 @@ impl GrowingAnswer {
     }
 
     fn send_text(&mut self) {
-        self.send(parts::linked(self.text.get(self.sent_bytes..).unwrap_or_default()).into_string());
+        self.send(
+            parts::linked(self.text.get(self.sent_bytes..).unwrap_or_default()).into_string(),
+        );
         self.sent_bytes = self.text.len();
     }
 }
@@ -135,9 +171,13 @@ impl io::Write for GrowingAnswer {
 }
 
 impl Talk {
-    /// Reads the conversation from a form. A page can only send back what this node has written into it.
+    /// Reads the conversation from a form. A page can only send back what this node has written
+    /// into it.
     fn open(body: &str, seal: &Key) -> Option<Self> {
-        let (talk, tag) = (forms::field(body, "talk")?, hex::decode(forms::field(body, "seal")?).ok()?);
+        let (talk, tag) = (
+            forms::field(body, "talk")?,
+            hex::decode(forms::field(body, "seal")?).ok()?,
+        );
         hmac::verify(seal, talk.as_bytes(), &tag).ok()?;
         serde_json::from_str(&talk).ok()
     }

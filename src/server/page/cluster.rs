@@ -1,4 +1,5 @@
-//! The page `Cluster`: does it work, what happened, what did Tanist do, and what should the reader do?
+//! The page `Cluster`: does it work, what happened, what did Tanist do, and what should the reader
+//! do?
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,8 @@ use tanist_model::ids::{NodeId, Rack};
 use tanist_model::observation::Reachability;
 use tanist_model::operator::impact::Availability;
 use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionProblem, PartitionQuery,
+    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionProblem,
+    PartitionQuery,
 };
 use tanist_model::operator::risk::{FailureTarget, RisksView};
 use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
@@ -37,10 +39,22 @@ struct ClusterData<'a> {
 }
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
-    let (partitions, brokers, risks) =
-        tokio::join!(partition_counts(site), site.ask(RequestBody::Brokers), risks(site));
-    let brokers = if let OperatorResponse::Brokers(view) = brokers { Some(view) } else { None };
-    let data = ClusterData { status, partitions, brokers, risks };
+    let (partitions, brokers, risks) = tokio::join!(
+        partition_counts(site),
+        site.ask(RequestBody::Brokers),
+        risks(site)
+    );
+    let brokers = if let OperatorResponse::Brokers(view) = brokers {
+        Some(view)
+    } else {
+        None
+    };
+    let data = ClusterData {
+        status,
+        partitions,
+        brokers,
+        risks,
+    };
     let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
     let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
     let mut parts = vec![
@@ -58,19 +72,36 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     ];
     if status.is_single_node() {
         // People must know it before they trust the rest of the page.
-        parts.insert(1, single_node::hidden(site, status, partitions.map(|counts| counts.partitions)));
+        parts.insert(
+            1,
+            single_node::hidden(site, status, partitions.map(|counts| counts.partitions)),
+        );
         parts.push(single_node::next_steps(site));
     }
-    Page { title: overview.headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts }
+    Page {
+        title: overview.headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Cluster,
+        parts,
+    }
 }
 
 async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
-    let query = PartitionQuery { page: PartitionPage::Worst { limit: 0 }, ..partitions::all() };
-    partitions::ask(site, &query).await.ok().map(|view| view.counts)
+    let query = PartitionQuery {
+        page: PartitionPage::Worst { limit: 0 },
+        ..partitions::all()
+    };
+    partitions::ask(site, &query)
+        .await
+        .ok()
+        .map(|view| view.counts)
 }
 
 pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {
-    if let OperatorResponse::Risks(view) = site.ask(RequestBody::Risks).await { Some(view) } else { None }
+    if let OperatorResponse::Risks(view) = site.ask(RequestBody::Risks).await {
+        Some(view)
+    } else {
+        None
+    }
 }
 
 fn verdict(overview: &Overview, status: &StatusView) -> Markup {
@@ -85,30 +116,48 @@ fn verdict(overview: &Overview, status: &StatusView) -> Markup {
         @let problem = Some(if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline });
         a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) { "Show the partitions" }
     } };
-    parts::verdict_with(sign, &overview.headline, &parts::linked(&overview.more), &show)
+    parts::verdict_with(
+        sign,
+        &overview.headline,
+        &parts::linked(&overview.more),
+        &show,
+    )
 }
 
 fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup {
     let silent = data.status.silent_brokers();
     let (happened, did) = match overview.urgency {
-        _ if data.status.brokers.is_empty() => {
-            ("Not known: this node has no current metadata from Kafka.".to_owned(), "Nothing yet.")
-        }
+        _ if data.status.brokers.is_empty() => (
+            "Not known: this node has no current metadata from Kafka.".to_owned(),
+            "Nothing yet.",
+        ),
         // Without a leader, Tanist opens no incidents.
         _ if data.status.quorum == Quorum::Lost && !silent.is_empty() => (
-            format!("{} cannot reach {}.", data.status.node, join_commas(&silent)),
+            format!(
+                "{} cannot reach {}.",
+                data.status.node,
+                join_commas(&silent)
+            ),
             "Nothing on this node. Kafka itself replaces leaders that it cannot reach.",
         ),
-        _ if data.status.quorum == Quorum::Lost => {
-            ("All brokers answer.".to_owned(), "Nothing on this node, which has no leader.")
-        }
+        _ if data.status.quorum == Quorum::Lost => (
+            "All brokers answer.".to_owned(),
+            "Nothing on this node, which has no leader.",
+        ),
         Urgency::Outage => (overview.headline.clone(), "It watches all brokers."),
-        Urgency::Fine | Urgency::AtRisk | Urgency::Unknown => {
-            ("Nothing. No incident is open.".to_owned(), "It watches all brokers.")
-        }
+        Urgency::Fine | Urgency::AtRisk | Urgency::Unknown => (
+            "Nothing. No incident is open.".to_owned(),
+            "It watches all brokers.",
+        ),
     };
-    let of_incidents = overview.incidents.iter().filter_map(|incident| incident.to_do.as_ref());
-    let mut to_do: Vec<Text> = of_incidents.map(Text::from).chain(overview.to_do.iter().cloned()).collect();
+    let of_incidents = overview
+        .incidents
+        .iter()
+        .filter_map(|incident| incident.to_do.as_ref());
+    let mut to_do: Vec<Text> = of_incidents
+        .map(Text::from)
+        .chain(overview.to_do.iter().cloned())
+        .collect();
     to_do.dedup();
     html! {
         dl.answers id="answers" {
@@ -142,7 +191,11 @@ fn racks(data: &ClusterData) -> Markup {
     for broker in &data.status.brokers {
         racks.entry(broker.rack.as_ref()).or_default().push(broker);
     }
-    let class = if FULL_CARDS_MAX < data.status.brokers.len() { "racks many" } else { "racks" };
+    let class = if FULL_CARDS_MAX < data.status.brokers.len() {
+        "racks many"
+    } else {
+        "racks"
+    };
     html! {
         div class=(class) id="racks" {
             @for (number, (rack, brokers)) in racks.iter().enumerate() {
@@ -170,14 +223,20 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
     }
     // If all brokers are in one rack, nothing is left without it.
     let is_the_only_one = brokers.len() == data.status.brokers.len();
-    let Some((rack, risks)) = rack.zip(data.risks.as_ref()).filter(|_| !is_the_only_one) else { return html! {} };
+    let Some((rack, risks)) = rack.zip(data.risks.as_ref()).filter(|_| !is_the_only_one) else {
+        return html! {};
+    };
     let is_here = |target: &FailureTarget| match target {
         FailureTarget::Rack(other) => other == rack,
         FailureTarget::Broker(id) => brokers.iter().any(|broker| broker.id == *id),
     };
-    let here = risks.failures.iter().filter(|forecast| forecast.failed.iter().all(is_here));
-    let topics: BTreeSet<&String> =
-        here.flat_map(|forecast| forecast.offline.keys().chain(forecast.under_min_isr.keys())).collect();
+    let here = risks
+        .failures
+        .iter()
+        .filter(|forecast| forecast.failed.iter().all(is_here));
+    let topics: BTreeSet<&String> = here
+        .flat_map(|forecast| forecast.offline.keys().chain(forecast.under_min_isr.keys()))
+        .collect();
     match topics.len() {
         0 if risks.more_failures == 0 => html! { "Safe to lose" },
         0 => html! {},
@@ -191,7 +250,10 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
 }
 
 fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
-    let replicas = data.brokers.as_ref().and_then(|view| view.brokers.iter().find(|listed| listed.id == broker.id));
+    let replicas = data
+        .brokers
+        .as_ref()
+        .and_then(|view| view.brokers.iter().find(|listed| listed.id == broker.id));
     let state = if data.status.maintenance.contains_key(&broker.id) {
         "in maintenance".to_owned()
     } else if broker.is_unreachable() {
@@ -201,7 +263,9 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     } else {
         broker.state.to_string()
     };
-    let led = (u64::from(broker.partitions_led) * 100).checked_div(broker.replicas.into()).unwrap_or(0);
+    let led = (u64::from(broker.partitions_led) * 100)
+        .checked_div(broker.replicas.into())
+        .unwrap_or(0);
     html! {
         details.broker.down[broker.is_unreachable()] id=(broker.id) {
             summary {
@@ -231,7 +295,10 @@ fn bar(percent: u64, class: &str) -> Markup {
 /// Shows the traffic, compared with that of the busiest broker, and the fullest disk.
 fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
     let brokers = data.brokers.iter().flat_map(|view| &view.brokers);
-    let most = brokers.filter_map(|broker| broker.bytes_in_per_s).max().unwrap_or_default();
+    let most = brokers
+        .filter_map(|broker| broker.bytes_in_per_s)
+        .max()
+        .unwrap_or_default();
     html! {
         @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
             @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !broker.unreachable) {
@@ -272,9 +339,18 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
 /// Shows how each node sees a broker, always in the order of the nodes.
 fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
     // What a lost node saw last may be wrong by now.
-    let seen =
-        |node: &NodeView| broker.observations.get(&node.id).filter(|_| node.is_heard()).map(|seen| seen.reachability);
-    let label = join_commas(nodes.iter().map(|node| format!("{}: {}", node.id, view(seen(node)).1)));
+    let seen = |node: &NodeView| {
+        broker
+            .observations
+            .get(&node.id)
+            .filter(|_| node.is_heard())
+            .map(|seen| seen.reachability)
+    };
+    let label = join_commas(
+        nodes
+            .iter()
+            .map(|node| format!("{}: {}", node.id, view(seen(node)).1)),
+    );
     html! {
         span.views role="img" aria-label=(label) title=(label) {
             @for node in nodes { (dot(seen(node))) }

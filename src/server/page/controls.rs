@@ -16,12 +16,17 @@ enum Control {
     Button { request: RequestBody, label: String },
 }
 
-/// Returns a text with a link or a button for each action. If the visitor may not send its request, it stays a command.
+/// Returns a text with a link or a button for each action. If the visitor may not send its request,
+/// it stays a command.
 pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
     let (mut pieces, mut follows_button) = (Vec::new(), false);
     for part in text.unquoted_parts() {
         // A button ends a sentence by itself.
-        let marks: &[char] = if std::mem::take(&mut follows_button) { &['.', ';'] } else { &[] };
+        let marks: &[char] = if std::mem::take(&mut follows_button) {
+            &['.', ';']
+        } else {
+            &[]
+        };
         pieces.push(match part {
             Part::Words(words) => with_code(words.strip_prefix(marks).unwrap_or(&words)),
             Part::Action(action) => match action.request.and_then(control) {
@@ -48,22 +53,36 @@ pub(super) fn with_code(words: &str) -> Markup {
 }
 
 fn control(request: RequestBody) -> Option<Control> {
-    let link =
-        |address: &str, label: &str| Some(Control::Link { address: address.to_owned(), label: label.to_owned() });
+    let link = |address: &str, label: &str| {
+        Some(Control::Link {
+            address: address.to_owned(),
+            label: label.to_owned(),
+        })
+    };
     let label = match &request {
-        RequestBody::Change(ChangeCommand::Propose { request, .. } | ChangeCommand::Preview { request, .. }) => {
+        RequestBody::Change(
+            ChangeCommand::Propose { request, .. } | ChangeCommand::Preview { request, .. },
+        ) => {
             let label = request_text(request).trim_end_matches('.').to_owned();
             let request = RequestBody::Change(ChangeCommand::preview(request.clone()));
             return Some(Control::Button { request, label });
         }
         RequestBody::Resume => "Resume Tanist".to_owned(),
         RequestBody::Undo { incident } => format!("Undo the failover of {incident}"),
-        RequestBody::EndMaintenance { brokers } => format!("End the maintenance of {}", join_and(brokers)),
+        RequestBody::EndMaintenance { brokers } => {
+            format!("End the maintenance of {}", join_and(brokers))
+        }
         RequestBody::Status => return link("/", "the page Cluster"),
         RequestBody::Risks => return link("/alerts#risks", "what would hurt next"),
-        RequestBody::Change(ChangeCommand::Advise) => return link("/alerts#advice", "what would help most"),
-        RequestBody::WhatIf(question) => return link(&what_if::address(question), "the page What if"),
-        RequestBody::Partitions(query) => return link(&partitions::address(query), "the partitions"),
+        RequestBody::Change(ChangeCommand::Advise) => {
+            return link("/alerts#advice", "what would help most");
+        }
+        RequestBody::WhatIf(question) => {
+            return link(&what_if::address(question), "the page What if");
+        }
+        RequestBody::Partitions(query) => {
+            return link(&partitions::address(query), "the partitions");
+        }
         RequestBody::Groups(query) => {
             return match &query.name {
                 Some(name) => link(&groups::address(name), &format!("the group {name}")),
@@ -72,10 +91,18 @@ fn control(request: RequestBody) -> Option<Control> {
         }
         RequestBody::AuditList { .. } => return link("/audit", "the audit log"),
         RequestBody::Change(ChangeCommand::List) => return link("/changes", "the page Changes"),
-        RequestBody::PlanShow { digest } => return link(&format!("/changes#plan-{digest}"), &format!("plan {digest}")),
+        RequestBody::PlanShow { digest } => {
+            return link(
+                &format!("/changes#plan-{digest}"),
+                &format!("plan {digest}"),
+            );
+        }
         RequestBody::RestartCheck(check) => {
             let broker = check.broker;
-            return link(&format!("/brokers/{broker}"), &format!("check whether {broker} may be restarted"));
+            return link(
+                &format!("/brokers/{broker}"),
+                &format!("check whether {broker} may be restarted"),
+            );
         }
         RequestBody::Why { question } => {
             let incident = question.incident?;
@@ -83,7 +110,9 @@ fn control(request: RequestBody) -> Option<Control> {
         }
         // These need a reason, which its page asks for.
         RequestBody::Change(
-            ChangeCommand::Show { change } | ChangeCommand::Pause { change, .. } | ChangeCommand::Reject { change, .. },
+            ChangeCommand::Show { change }
+            | ChangeCommand::Pause { change, .. }
+            | ChangeCommand::Reject { change, .. },
         ) => return link(&format!("/changes/{change}"), &format!("open {change}")),
         _ => return None,
     };
@@ -103,21 +132,45 @@ mod tests {
     #[test]
     fn actions_become_buttons_only_for_those_who_may_act() {
         let shown = |role, text: &Text| {
-            let html = with_controls(text, &Visitor { person: Person("olga".to_owned()), role });
+            let html = with_controls(
+                text,
+                &Visitor {
+                    person: Person("olga".to_owned()),
+                    role,
+                },
+            );
             html.into_string().replace("&quot;", "'")
         };
         let topic = "__consumer_offsets".parse().unwrap();
-        let add = actions::change(&ChangeRequest::Replicas { topic, count: 3, internal: true });
-        let advice = text!("Add: {}; {}. See `{}`.", add, actions::resume(), actions::status());
+        let add = actions::change(&ChangeRequest::Replicas {
+            topic,
+            count: 3,
+            internal: true,
+        });
+        let advice = text!(
+            "Add: {}; {}. See `{}`.",
+            add,
+            actions::resume(),
+            actions::status()
+        );
         let lines = [
             shown(UserRole::Operator, &advice),
             shown(UserRole::Reader, &advice),
             shown(
                 UserRole::Admin,
-                &text!("If not: {}", actions::command("kafka-leader-election.sh --admin.config FILE")),
+                &text!(
+                    "If not: {}",
+                    actions::command("kafka-leader-election.sh --admin.config FILE")
+                ),
             ),
-            shown(UserRole::Reader, &text!("Details: {}", actions::group("billing"))),
-            shown(UserRole::Admin, &text!("No group x: tanist resume. See `tanist status`.")),
+            shown(
+                UserRole::Reader,
+                &text!("Details: {}", actions::group("billing")),
+            ),
+            shown(
+                UserRole::Admin,
+                &text!("No group x: tanist resume. See `tanist status`."),
+            ),
         ];
         expect![[r#"
             Add: <button class="button inline" form="do" name="request" value="{'change':{'preview':{'request':{'replicas':{'topic':'__consumer_offsets','count':3,'internal':true}}}}}">Set the replicas of topic __consumer_offsets to 3</button> <button class="button inline" form="do" name="request" value="'resume'">Resume Tanist</button> See <a href="/">the page Cluster</a>.

@@ -19,7 +19,8 @@ use tanist_model::operator::{OperatorResponse, RequestBody};
 pub(super) struct Attempt {
     /// `None` if it must not be repeated.
     pub(super) request: Option<RequestBody>,
-    /// The [`fingerprint`] of the plan that the person has seen, and approves together with the request.
+    /// The [`fingerprint`] of the plan that the person has seen, and approves together with the
+    /// request.
     pub(super) seen_plan: Option<String>,
     /// The address of the page on which the person began.
     pub(super) back: String,
@@ -36,16 +37,20 @@ impl Attempt {
     }
 }
 
-/// Identifies what a plan does and risks. Leaves out the estimates of bytes and time, which change with each reading.
+/// Identifies what a plan does and risks. Leaves out the estimates of bytes and time, which change
+/// with each reading.
 ///
-/// It covers the broken house rules, so that a person approves against one only after they have seen it.
+/// It covers the broken house rules, so that a person approves against one only after they have
+/// seen it.
 pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> String {
     let broken: Vec<_> = review.iter().flat_map(|review| review.broken()).collect();
-    let json = serde_json::to_vec(&(plan.risk, &plan.steps, &plan.warnings, broken)).unwrap_or_default();
+    let json =
+        serde_json::to_vec(&(plan.risk, &plan.steps, &plan.warnings, broken)).unwrap_or_default();
     hex::encode(Sha256::digest(json))
 }
 
-/// Sends the request of a form. Then the browser returns to the page with the form, unless the answer says more.
+/// Sends the request of a form. Then the browser returns to the page with the form, unless the
+/// answer says more.
 pub(super) async fn send(
     State(server): State<Server>,
     Extension(visitor): Sender,
@@ -56,7 +61,11 @@ pub(super) async fn send(
     if !is_own(&headers) {
         return foreign();
     }
-    let attempt = Attempt { request: None, seen_plan: field(&body, "seen_plan"), back: page_of(&headers, &body) };
+    let attempt = Attempt {
+        request: None,
+        seen_plan: field(&body, "seen_plan"),
+        back: page_of(&headers, &body),
+    };
     match read_request(&body) {
         Ok(request) => carry_out(&site, request, attempt).await,
         Err(why) => answer::show_mistake(&site, &why, &attempt).await,
@@ -67,7 +76,8 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
     attempt.request = Some(request.clone());
     let mut answer = site.ask_or_preview(request).await;
     if let (OperatorResponse::Change(view), Some(seen_plan)) = (&answer, &attempt.seen_plan)
-        && let (Some(change), ChangeStatus::AwaitingApproval { .. }) = (view.summary.id, &view.summary.status)
+        && let (Some(change), ChangeStatus::AwaitingApproval { .. }) =
+            (view.summary.id, &view.summary.status)
     {
         // Tanist has planned the change again, and a person approves only what they have seen.
         if fingerprint(view) != *seen_plan {
@@ -78,7 +88,9 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
         answer = site.ask(approve).await;
     }
     match answer {
-        OperatorResponse::Done { .. } | OperatorResponse::Maintenance(_) => Redirect::to(&attempt.back).into_response(),
+        OperatorResponse::Done { .. } | OperatorResponse::Maintenance(_) => {
+            Redirect::to(&attempt.back).into_response()
+        }
         OperatorResponse::Change(view) if view.summary.id.is_some() => {
             let id = view.summary.id.map(|id| id.to_string()).unwrap_or_default();
             Redirect::to(&format!("/changes#{id}")).into_response()
@@ -87,11 +99,13 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
     }
 }
 
-/// Returns whether a form stands on a page of this node. Otherwise, any web site could send requests in the name of its
-/// visitors.
+/// Returns whether a form stands on a page of this node. Otherwise, any web site could send
+/// requests in the name of its visitors.
 pub(crate) fn is_own(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
+    let origin = text(ORIGIN)
+        .and_then(|origin| origin.split_once("://"))
+        .map(|(_, host)| host);
     origin.is_some() && origin == text(HOST)
 }
 
@@ -103,35 +117,49 @@ pub(crate) fn foreign() -> Response {
 /// Returns a field of a form, or a parameter of an address.
 pub(crate) fn field(text: &str, name: &str) -> Option<String> {
     let mut fields = form_urlencoded::parse(text.as_bytes());
-    fields.find(|(own, _)| own == name).map(|(_, value)| value.trim().to_owned())
+    fields
+        .find(|(own, _)| own == name)
+        .map(|(_, value)| value.trim().to_owned())
 }
 
-/// Returns the address of the page with the form. A page with an answer has none, and names the page before it.
+/// Returns the address of the page with the form. A page with an answer has none, and names the
+/// page before it.
 fn page_of(headers: &HeaderMap, body: &str) -> String {
-    let page = field(body, "back").or_else(|| Some(headers.get(REFERER)?.to_str().ok()?.to_owned()));
+    let page =
+        field(body, "back").or_else(|| Some(headers.get(REFERER)?.to_str().ok()?.to_owned()));
     let page = page.and_then(|page| Some(page.parse::<Uri>().ok()?.path_and_query()?.to_string()));
     // Browsers read `//host` and `/\host` as the address of another host.
     let is_page = |page: &String| {
-        page.strip_prefix('/').is_some_and(|rest| !rest.starts_with(['/', '\\']) && !matches!(rest, "do" | "people"))
+        page.strip_prefix('/')
+            .is_some_and(|rest| !rest.starts_with(['/', '\\']) && !matches!(rest, "do" | "people"))
     };
     page.filter(is_page).unwrap_or_else(|| "/".to_owned())
 }
 
-/// Reads the field `request`. Fields such as `/pause/reason` fill in parts of it (JSON pointers, RFC 6901).
+/// Reads the field `request`. Fields such as `/pause/reason` fill in parts of it (JSON pointers,
+/// RFC 6901).
 fn read_request(body: &str) -> Result<RequestBody, String> {
     let fields: Vec<_> = form_urlencoded::parse(body.as_bytes()).collect();
-    let request = fields.iter().find(|(name, _)| name == "request").ok_or("The form has no request.")?;
+    let request = fields
+        .iter()
+        .find(|(name, _)| name == "request")
+        .ok_or("The form has no request.")?;
     let mut request: Value = serde_json::from_str(&request.1).map_err(|error| error.to_string())?;
     for (name, text) in fields.iter().filter(|(name, _)| name.starts_with('/')) {
-        let part = request.pointer_mut(name).ok_or_else(|| format!("The request has no part {name}."))?;
+        let part = request
+            .pointer_mut(name)
+            .ok_or_else(|| format!("The request has no part {name}."))?;
         *part = match part {
-            Value::Number(_) => {
-                text.trim().parse::<u64>().map_err(|_| format!("{text:?} is not a whole number."))?.into()
-            }
+            Value::Number(_) => text
+                .trim()
+                .parse::<u64>()
+                .map_err(|_| format!("{text:?} is not a whole number."))?
+                .into(),
             _ => text.trim().into(),
         };
     }
-    serde_json::from_value(request).map_err(|error| format!("The form contains an invalid value: {error}."))
+    serde_json::from_value(request)
+        .map_err(|error| format!("The form contains an invalid value: {error}."))
 }
 
 #[cfg(test)]
@@ -147,22 +175,49 @@ mod tests {
 
     #[test]
     fn only_forms_of_this_page_are_accepted() {
-        assert!(is_own(&headers("localhost:7403", Some("http://localhost:7403"))));
-        for origin in [None, Some("null"), Some("http://evil.example"), Some("http://localhost:9999")] {
+        assert!(is_own(&headers(
+            "localhost:7403",
+            Some("http://localhost:7403")
+        )));
+        for origin in [
+            None,
+            Some("null"),
+            Some("http://evil.example"),
+            Some("http://localhost:9999"),
+        ] {
             assert!(!is_own(&headers("localhost:7403", origin)), "{origin:?}");
         }
     }
 
     #[test]
     fn fields_fill_in_parts_of_the_request() {
-        let pause = read_request("request=%7B%22pause%22%3A%7B%22reason%22%3A%22%22%7D%7D&/pause/reason=new+disks");
-        assert_eq!(pause, Ok(RequestBody::Pause { reason: "new disks".parse().unwrap() }));
+        let pause = read_request(
+            "request=%7B%22pause%22%3A%7B%22reason%22%3A%22%22%7D%7D&/pause/reason=new+disks",
+        );
+        assert_eq!(
+            pause,
+            Ok(RequestBody::Pause {
+                reason: "new disks".parse().unwrap()
+            })
+        );
         let incidents = "request={\"incidents\":{\"since_ms\":1,\"limit\":2}}";
         let read = read_request(&format!("{incidents}&/incidents/limit=7"));
-        assert_eq!(read, Ok(RequestBody::Incidents { since: std::time::Duration::from_millis(1), limit: 7 }));
+        assert_eq!(
+            read,
+            Ok(RequestBody::Incidents {
+                since: std::time::Duration::from_millis(1),
+                limit: 7
+            })
+        );
         for (body, why) in [
-            (format!("{incidents}&/incidents/limit=many"), "not a whole number"),
-            (format!("{incidents}&/incidents/days=7"), "no part /incidents/days"),
+            (
+                format!("{incidents}&/incidents/limit=many"),
+                "not a whole number",
+            ),
+            (
+                format!("{incidents}&/incidents/days=7"),
+                "no part /incidents/days",
+            ),
             ("x=1".to_owned(), "no request"),
         ] {
             let error = read_request(&body).unwrap_err();
@@ -172,7 +227,12 @@ mod tests {
 
     #[test]
     fn way_back_stays_on_this_node() {
-        for (back, page) in [("/topics/orders", "/topics/orders"), ("//evil.example", "/"), ("/do", "/"), ("x", "/")] {
+        for (back, page) in [
+            ("/topics/orders", "/topics/orders"),
+            ("//evil.example", "/"),
+            ("/do", "/"),
+            ("x", "/"),
+        ] {
             assert_eq!(page_of(&HeaderMap::new(), &format!("back={back}")), page);
         }
     }

@@ -15,7 +15,8 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::view::{PauseView, PlanState, StatusView};
 use tanist_model::operator::{Reason, RequestBody, UserRole};
 
-/// The shapes that all pages use. Each state has its own shape, because not everybody sees its colour.
+/// The shapes that all pages use. Each state has its own shape, because not everybody sees its
+/// colour.
 const SYMBOLS: PreEscaped<&str> = PreEscaped(include_str!("symbols.svg"));
 
 /// The entry of the navigation that a page belongs to.
@@ -92,7 +93,11 @@ pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
             p { a href="/" { "Open the cluster page" } }
         }
     };
-    (status, Html(document(&html! { title { "Tanist" } }, &content).into_string())).into_response()
+    (
+        status,
+        Html(document(&html! { title { "Tanist" } }, &content).into_string()),
+    )
+        .into_response()
 }
 
 /// A browser tab shows only the beginning, so the state comes first.
@@ -101,17 +106,33 @@ pub(super) fn title(state: &str, status: &StatusView, site: &Site) -> Markup {
 }
 
 fn cluster_name<'a>(status: &'a StatusView, site: &'a Site) -> &'a str {
-    site.options.name.as_deref().unwrap_or_else(|| cluster_id(status))
+    site.options
+        .name
+        .as_deref()
+        .unwrap_or_else(|| cluster_id(status))
 }
 
 fn cluster_id(status: &StatusView) -> &str {
-    status.cluster.as_ref().map_or("unknown cluster", |cluster| cluster.0.as_str())
+    status
+        .cluster
+        .as_ref()
+        .map_or("unknown cluster", |cluster| cluster.0.as_str())
 }
 
 pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
-    let pages = status.alerts.iter().filter(|alert| alert.level == AlertLevel::Page).count();
-    let changes = status.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
-    let plans = status.plans.iter().filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }));
+    let pages = status
+        .alerts
+        .iter()
+        .filter(|alert| alert.level == AlertLevel::Page)
+        .count();
+    let changes = status
+        .changes
+        .iter()
+        .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+    let plans = status
+        .plans
+        .iter()
+        .filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }));
     let waiting = changes.count() + plans.count();
     let entry = |tab, address: &str, name: &str, count: Markup| {
         html! { a href=(address) aria-current=[(current == tab).then_some("page")] { (name) (count) } }
@@ -156,7 +177,11 @@ fn other_clusters(clusters: &BTreeMap<String, String>) -> Markup {
 /// Says what Tanist may do, how many of its nodes work, and when the page was rendered.
 fn trio(status: &StatusView) -> Markup {
     let heard = status.nodes.iter().filter(|node| node.is_heard()).count();
-    let mode = if status.paused.is_some() { "paused" } else { status.mode.name() };
+    let mode = if status.paused.is_some() {
+        "paused"
+    } else {
+        status.mode.name()
+    };
     html! {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
@@ -172,7 +197,11 @@ fn pause(status: &StatusView, visitor: &Visitor) -> Markup {
         return html! {};
     }
     if let Some(PauseView::ByPerson { .. }) = status.paused {
-        return parts::form(&RequestBody::Resume, &html! {}, &html! { button.button.main { "Resume" } });
+        return parts::form(
+            &RequestBody::Resume,
+            &html! {},
+            &html! { button.button.main { "Resume" } },
+        );
     }
     html! {
         button.button popovertarget="pause" { "Pause" }

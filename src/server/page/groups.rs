@@ -16,9 +16,13 @@ use tanist_text::render::{self, Style, groups as text};
 
 /// Returns the page of the group with this name, or of all groups.
 ///
-/// It has the same parts whatever the answer is, so that an open page says so if its group is deleted.
+/// It has the same parts whatever the answer is, so that an open page says so if its group is
+/// deleted.
 pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
-    let query = GroupQuery { name: name.map(str::to_owned), ..GroupQuery::default() };
+    let query = GroupQuery {
+        name: name.map(str::to_owned),
+        ..GroupQuery::default()
+    };
     let mut last_hour = html! { section.part id="last-hour" {} };
     let (sign, headline, more, [first, second]) = match ask(site, query).await {
         Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
@@ -26,17 +30,32 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
                 let (now, sign) = (view.read_wall_ms, sign(group));
                 let more = explanation(group, now, &site.visitor);
                 last_hour = chart::last_hour(site, TrendQuery::Group(group.name.clone())).await;
-                (sign, text::verdict(group, now), more, [members(group, now), partitions(group, now)])
+                (
+                    sign,
+                    text::verdict(group, now),
+                    more,
+                    [members(group, now), partitions(group, now)],
+                )
             }
             None => {
                 let more = parts::linked(&text::blind_spots(&view).join(" "));
                 let all = html! { (search()) (list(site, &view).await) };
-                (view.groups.first().map_or(Sign::Unknown, sign), text::headline(&view), more, [all, html! {}])
+                (
+                    view.groups.first().map_or(Sign::Unknown, sign),
+                    text::headline(&view),
+                    more,
+                    [all, html! {}],
+                )
             }
         },
         Err(why) => {
             let (headline, more) = parts::first_sentence(&why);
-            (Sign::Unknown, headline, with_controls(&more, &site.visitor), [search(), html! {}])
+            (
+                Sign::Unknown,
+                headline,
+                with_controls(&more, &site.visitor),
+                [search(), html! {}],
+            )
         }
     };
     let parts = vec![
@@ -45,12 +64,23 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
         html! { section.part id="groups" { (first) } },
         html! { section.part id="partitions" { (second) } },
     ];
-    Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Groups, parts }
+    Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Groups,
+        parts,
+    }
 }
 
 /// Returns the part of a topic's page with the groups that read it.
 pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
-    let answer = ask(site, GroupQuery { name: None, topics: [topic.text().to_owned()].into() }).await;
+    let answer = ask(
+        site,
+        GroupQuery {
+            name: None,
+            topics: [topic.text().to_owned()].into(),
+        },
+    )
+    .await;
     html! { section.part id="groups" { @match answer {
         Ok(view) => {
             (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
@@ -78,12 +108,18 @@ fn sign(group: &GroupView) -> Sign {
 }
 
 fn explanation(group: &GroupView, now_wall_ms: u64, visitor: &Visitor) -> Markup {
-    with_controls(&Text::join(text::explanation(group, now_wall_ms), " "), visitor)
+    with_controls(
+        &Text::join(text::explanation(group, now_wall_ms), " "),
+        visitor,
+    )
 }
 
 /// Returns the address of a group's page.
 pub(super) fn address(name: &str) -> String {
-    format!("/groups?name={}", form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>())
+    format!(
+        "/groups?name={}",
+        form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>()
+    )
 }
 
 fn search() -> Markup {
@@ -99,11 +135,19 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
     let (now, visitor) = (view.read_wall_ms, &site.visitor);
     // The trends are those of whole groups, so they would contradict the lag in one topic.
     let names = view.groups.iter().map(|group| group.name.clone()).collect();
-    let trends = if view.query.topics.is_empty() { chart::ask(site, TrendQuery::Groups(names)).await } else { None };
+    let trends = if view.query.topics.is_empty() {
+        chart::ask(site, TrendQuery::Groups(names)).await
+    } else {
+        None
+    };
     let rows = view.groups.iter().map(|group| {
         let link = html! { a href=(address(&group.name)) { (render::escape(&group.name)) } };
-        let topics = html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
-        let line = trends.as_ref().map(|all| chart::small_line(all, &group.name)).unwrap_or_default();
+        let topics =
+            html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
+        let line = trends
+            .as_ref()
+            .map(|all| chart::small_line(all, &group.name))
+            .unwrap_or_default();
         (
             html! { span.with-line { (link) (line) } },
             vec![html! { (text::members_text(group)) }, topics],
@@ -122,7 +166,11 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
 fn members(group: &GroupView, now_wall_ms: u64) -> Markup {
     let rows = group.members.iter().map(|row| {
         let more = vec![html! { (row.member.host) }, html! { (row.partition_count) }];
-        (html! { (render::escape(&row.member.name)) }, more, row.progress)
+        (
+            html! { (render::escape(&row.member.name)) },
+            more,
+            row.progress,
+        )
     });
     html! {
         (parts::heading("Members", if group.members.is_empty() { "Tanist sees none." } else { "The worst first." }))
@@ -142,8 +190,14 @@ fn partitions(group: &GroupView, now_wall_ms: u64) -> Markup {
     }
 }
 
-/// Each row has a name, more cells and its progress. A narrow screen shows only the name and the lag.
-fn table(name: &str, more: &[&str], rows: Vec<(Markup, Vec<Markup>, Progress)>, now_wall_ms: u64) -> Markup {
+/// Each row has a name, more cells and its progress. A narrow screen shows only the name and the
+/// lag.
+fn table(
+    name: &str,
+    more: &[&str],
+    rows: Vec<(Markup, Vec<Markup>, Progress)>,
+    now_wall_ms: u64,
+) -> Markup {
     let [lag, records, since, pace] = text::PROGRESS_COLUMNS;
     html! { @if !rows.is_empty() { table.table {
         thead { tr {

@@ -1,4 +1,5 @@
-//! The page `Incidents`: the one that hurts now or that a link names, and the list of all earlier ones.
+//! The page `Incidents`: the one that hurts now or that a link names, and the list of all earlier
+//! ones.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use tanist_model::operator::incident::{IncidentReport, IncidentResponse, Inciden
 use tanist_model::operator::view::{IncidentView, Mode, StatusView};
 use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
 use tanist_text::render::{
-    self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text, outage_text,
-    response_text,
+    self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
+    outage_text, response_text,
 };
 
 /// How far back the list of incidents goes.
@@ -30,25 +31,57 @@ const RECORDS_MAX: u32 = 200;
 /// So many groups of partitions show their candidates. A large broker has hundreds.
 const CHOICES_MAX: usize = 5;
 
-pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId>) -> Result<Page, PageError> {
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    id: Option<IncidentId>,
+) -> Result<Page, PageError> {
     let list = list(site).await?;
-    let hurts = |open: &&IncidentView| status.impacts.iter().any(|impact| impact.down.contains(&open.broker));
-    let open = status.incidents.iter().min_by_key(|open| (!hurts(open), open.open_for)).map(|open| open.id);
-    let Some(id) = id.or(open).or_else(|| list.incidents.first().map(|newest| newest.id)) else {
+    let hurts = |open: &&IncidentView| {
+        status
+            .impacts
+            .iter()
+            .any(|impact| impact.down.contains(&open.broker))
+    };
+    let open = status
+        .incidents
+        .iter()
+        .min_by_key(|open| (!hurts(open), open.open_for))
+        .map(|open| open.id);
+    let Some(id) = id
+        .or(open)
+        .or_else(|| list.incidents.first().map(|newest| newest.id))
+    else {
         return Ok(without_incidents(status, list.session_timeout));
     };
     let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
-    let mut parts = vec![verdict(&story, status, &site.visitor), race(&story), details(&story)];
-    parts.push(consumer_groups(site.ask(RequestBody::ConsumerGroups { incident: id }).await));
+    let mut parts = vec![
+        verdict(&story, status, &site.visitor),
+        race(&story),
+        details(&story),
+    ];
+    parts.push(consumer_groups(
+        site.ask(RequestBody::ConsumerGroups { incident: id }).await,
+    ));
     parts.push(html! { div.sections id="choices" { (choices(&story)) } });
     parts.push(records(&story));
     parts.push(html! { section.part id="earlier" { (incidents(&list, id)) } });
     let title = format!("{id}: {}", story.problem);
-    Ok(Page { title, tab: Tab::Incidents, parts })
+    Ok(Page {
+        title,
+        tab: Tab::Incidents,
+        parts,
+    })
 }
 
 pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, PageError> {
-    match site.ask(RequestBody::Incidents { since: LISTED_SINCE, limit: LISTED_MAX }).await {
+    match site
+        .ask(RequestBody::Incidents {
+            since: LISTED_SINCE,
+            limit: LISTED_MAX,
+        })
+        .await
+    {
         OperatorResponse::Incidents(view) => Ok(view),
         other => Err(PageError::Unanswered(Box::new(other))),
     }
@@ -61,38 +94,59 @@ async fn story(
     session_timeout: Duration,
 ) -> Result<IncidentStory, PageError> {
     // With `since`, the oldest records come first. The first ones contain the failover.
-    let list = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: Some(RecordIndex(1)) };
+    let list = RequestBody::AuditList {
+        limit: RECORDS_MAX,
+        incident: Some(id),
+        since: Some(RecordIndex(1)),
+    };
     let mut entries: Vec<AuditEntry> = match site.ask(list).await {
         OperatorResponse::Records(entries) => entries,
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
     // The last ones contain the last failure, and say whether the incident has ended.
-    let newest = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: None };
+    let newest = RequestBody::AuditList {
+        limit: RECORDS_MAX,
+        incident: Some(id),
+        since: None,
+    };
     if let OperatorResponse::Records(newest) = site.ask(newest).await {
         let last = entries.last().map(|entry| entry.index);
         entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
         entries.sort_by_key(|entry| entry.index);
     }
-    let missing = || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
+    let missing =
+        || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
     incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
 }
 
 /// Returns a report about an incident as Markdown.
 pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, PageError> {
     let id: IncidentId = id.parse().map_err(|_| PageError::NotFound)?;
-    let IncidentsView { now_wall_ms, session_timeout, .. } = *list(site).await?;
-    Ok(incident_markdown(&story(site, id, now_wall_ms, session_timeout).await?, now_wall_ms))
+    let IncidentsView {
+        now_wall_ms,
+        session_timeout,
+        ..
+    } = *list(site).await?;
+    Ok(incident_markdown(
+        &story(site, id, now_wall_ms, session_timeout).await?,
+        now_wall_ms,
+    ))
 }
 
 fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Markup {
-    let IncidentReport { id, end, response, .. } = &story.report;
+    let IncidentReport {
+        id, end, response, ..
+    } = &story.report;
     let acted = matches!(response, IncidentResponse::MovedLeadership { .. });
     let sign = match (end, acted) {
         (Some(_), _) => Sign::Good,
         (None, true) => Sign::Waiting,
         (None, false) => Sign::Warning,
     };
-    let now = render::overview(status, None, &[]).incidents.into_iter().find(|open| open.id == *id);
+    let now = render::overview(status, None, &[])
+        .incidents
+        .into_iter()
+        .find(|open| open.id == *id);
     let began = render::time_text(story.report.began_wall_ms, status.now_wall_ms);
     let more = html! {
         (id) ", began at " (began) ". "
@@ -103,7 +157,10 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
             (None, None) => {},
         }
     };
-    let answers = status.brokers.iter().any(|broker| broker.id == story.report.broker && broker.answers());
+    let answers = status
+        .brokers
+        .iter()
+        .any(|broker| broker.id == story.report.broker && broker.answers());
     let undo = RequestBody::Undo { incident: *id };
     let actions = html! {
         a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "
@@ -121,7 +178,9 @@ fn race(story: &IncidentStory) -> Markup {
         IncidentResponse::MovedLeadership { after, .. } => ("With Tanist", after),
         _ => ("In mode auto (calculated)", story.report.in_mode_auto),
     };
-    let Some(alone) = story.report.kafka_alone else { return html! { div id="race" hidden {} } };
+    let Some(alone) = story.report.kafka_alone else {
+        return html! { div id="race" hidden {} };
+    };
     let scale = Scale::of(&[Some(alone), with.map(Outage::About)]);
     html! {
         figure.race id="race" aria-label="From the failure until other brokers lead" {
@@ -136,11 +195,16 @@ fn race(story: &IncidentStory) -> Markup {
 /// The row for Kafka alone. Kafka never notices some failures.
 fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Markup {
     let note = match alone {
-        Outage::About(_) => format!("Calculated for a session timeout of {} s.", session_timeout.as_secs_f64()),
+        Outage::About(_) => format!(
+            "Calculated for a session timeout of {} s.",
+            session_timeout.as_secs_f64()
+        ),
         Outage::Measured(_) => "Measured: Kafka has replaced the leaders itself.".to_owned(),
         Outage::UntilRepaired => "Clients wait until the broker is repaired.".to_owned(),
     };
-    let width = alone.time().map_or_else(|| "100%".to_owned(), |time| scale.percent(time));
+    let width = alone
+        .time()
+        .map_or_else(|| "100%".to_owned(), |time| scale.percent(time));
     html! {
         div.row.total {
             b.at { (alone.time().map_or_else(|| "never".to_owned(), render::duration)) }
@@ -152,12 +216,26 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
     }
 }
 
-fn with_tanist(name: &str, stages: &[Stage], total: Duration, alone: Outage, scale: &Scale) -> Markup {
+fn with_tanist(
+    name: &str,
+    stages: &[Stage],
+    total: Duration,
+    alone: Outage,
+    scale: &Scale,
+) -> Markup {
     // A forecast has no stages.
-    let mut tanist = if stages.is_empty() { total } else { Duration::ZERO };
+    let mut tanist = if stages.is_empty() {
+        total
+    } else {
+        Duration::ZERO
+    };
     let (mut kafka, mut last) = (Duration::ZERO, Duration::ZERO);
     for stage in stages {
-        let waited = if stage.waited_for == WaitedFor::Kafka { &mut kafka } else { &mut tanist };
+        let waited = if stage.waited_for == WaitedFor::Kafka {
+            &mut kafka
+        } else {
+            &mut tanist
+        };
         *waited += stage.after.saturating_sub(last);
         last = stage.after;
     }
@@ -167,7 +245,8 @@ fn with_tanist(name: &str, stages: &[Stage], total: Duration, alone: Outage, sca
             " " (name) " " (render::duration(time))
         } } }
     };
-    let sooner = |alone: Duration| format!("{} sooner", render::duration(alone.saturating_sub(total)));
+    let sooner =
+        |alone: Duration| format!("{} sooner", render::duration(alone.saturating_sub(total)));
     html! {
         div.row.total {
             b.at { (render::duration(total)) }
@@ -187,9 +266,14 @@ fn with_tanist(name: &str, stages: &[Stage], total: Duration, alone: Outage, sca
 fn stages(stages: &[Stage], totals: &Scale) -> Markup {
     let last = stages.last().map(|stage| stage.after).unwrap_or_default();
     let scale = Scale::of(&[Some(Outage::About(last))]);
-    let begins = stages.iter().scan(Duration::ZERO, |before, stage| Some(std::mem::replace(before, stage.after)));
+    let begins = stages.iter().scan(Duration::ZERO, |before, stage| {
+        Some(std::mem::replace(before, stage.after))
+    });
     // The wedge shows which part of the upper scale is enlarged.
-    let wedge = format!("M0 0H{}L100 10H0z", totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10);
+    let wedge = format!(
+        "M0 0H{}L100 10H0z",
+        totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10
+    );
     html! {
         svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" { path d=(wedge) {} }
         (scale.axis())
@@ -222,11 +306,24 @@ impl Scale {
     /// Returns the smallest scale on which all times fit.
     fn of(times: &[Option<Outage>]) -> Self {
         // Without an end, the bar fills the scale, so Tanist's must be short.
-        let longest = times.iter().flatten().map(|outage| outage.time().unwrap_or(Duration::from_secs(10)));
-        let longest = longest.max().unwrap_or_default().max(Duration::from_millis(5));
-        let steps = (0..).map(|power| 10_u64.saturating_pow(power)).flat_map(|unit| [unit, 2 * unit, 5 * unit]);
+        let longest = times
+            .iter()
+            .flatten()
+            .map(|outage| outage.time().unwrap_or(Duration::from_secs(10)));
+        let longest = longest
+            .max()
+            .unwrap_or_default()
+            .max(Duration::from_millis(5));
+        let steps = (0..)
+            .map(|power| 10_u64.saturating_pow(power))
+            .flat_map(|unit| [unit, 2 * unit, 5 * unit]);
         let fits = |step: &Duration| longest <= step.saturating_mul(COLUMNS);
-        Self { step: steps.map(Duration::from_millis).find(fits).unwrap_or(longest) }
+        Self {
+            step: steps
+                .map(Duration::from_millis)
+                .find(fits)
+                .unwrap_or(longest),
+        }
     }
 
     /// Returns the position of a time, in tenths of a percent.
@@ -246,7 +343,11 @@ impl Scale {
     }
 
     pub(crate) fn axis(&self) -> Markup {
-        let (unit, unit_ms) = if self.step < Duration::from_secs(1) { ("ms", 1) } else { ("s", 1000) };
+        let (unit, unit_ms) = if self.step < Duration::from_secs(1) {
+            ("ms", 1)
+        } else {
+            ("s", 1000)
+        };
         html! {
             div.axis aria-hidden="true" { ol {
                 li { "0\u{a0}" (unit) }
@@ -365,7 +466,11 @@ fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
         Mode::Auto => "If a broker fails, Tanist gives its partitions to other brokers.",
     };
     let mut parts = vec![parts::verdict(Sign::Good, "No incident yet.", mode)];
-    if let Some(busiest) = status.brokers.iter().max_by_key(|broker| broker.partitions_led) {
+    if let Some(busiest) = status
+        .brokers
+        .iter()
+        .max_by_key(|broker| broker.partitions_led)
+    {
         let partitions = u64::from(busiest.replicas);
         let alone = BrokerFailure::Crash.outage_without_tanist(partitions, session_timeout);
         let with = BrokerFailure::crash_with_tanist(partitions);
@@ -385,5 +490,9 @@ fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
             }
         });
     }
-    Page { title: "No incident yet".to_owned(), tab: Tab::Incidents, parts }
+    Page {
+        title: "No incident yet".to_owned(),
+        tab: Tab::Incidents,
+        parts,
+    }
 }

@@ -12,25 +12,46 @@ use super::site::{Page, PageError, Site, parameter};
 use super::topic;
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::operator::replication::{
-    PartitionCounts, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery, PartitionView, PartitionsView,
-    ReplicaView,
+    PartitionCounts, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+    PartitionView, PartitionsView, ReplicaView,
 };
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, TopicName};
 use tanist_text::render::formatting::join_and;
 use tanist_text::render::{self, count_text};
 
-/// How many partitions a list shows: at first, and after each "Show more". A node sends at most 2,000.
+/// How many partitions a list shows: at first, and after each "Show more". A node sends at most
+/// 2,000.
 const ROWS: u32 = tanist_text::actions::LISTED_PARTITIONS;
 const MORE_ROWS: [u32; 2] = [200, 2000];
 
 /// Each problem with its name in addresses, and its label beside a number.
 pub(super) const PROBLEMS: [(PartitionProblem, &str, &str); 5] = [
-    (PartitionProblem::Offline, "offline", "Without a leader that answers"),
-    (PartitionProblem::UnderMinIsr, "under_min_isr", "Refusing writes with acks=all"),
-    (PartitionProblem::AtMinIsr, "at_min_isr", "At min ISR: one more loss stops writes"),
-    (PartitionProblem::UnderReplicated, "under_replicated", "With a replica that is not in sync"),
-    (PartitionProblem::Lagging, "lagging", "With a replica that lags"),
+    (
+        PartitionProblem::Offline,
+        "offline",
+        "Without a leader that answers",
+    ),
+    (
+        PartitionProblem::UnderMinIsr,
+        "under_min_isr",
+        "Refusing writes with acks=all",
+    ),
+    (
+        PartitionProblem::AtMinIsr,
+        "at_min_isr",
+        "At min ISR: one more loss stops writes",
+    ),
+    (
+        PartitionProblem::UnderReplicated,
+        "under_replicated",
+        "With a replica that is not in sync",
+    ),
+    (
+        PartitionProblem::Lagging,
+        "lagging",
+        "With a replica that lags",
+    ),
 ];
 
 /// Returns the query for the worst partitions of the cluster.
@@ -42,12 +63,27 @@ pub(super) fn all() -> PartitionQuery {
 pub(super) fn only(set: impl FnOnce(&mut PartitionFilter)) -> PartitionQuery {
     let mut filter = PartitionFilter::default();
     set(&mut filter);
-    PartitionQuery { topic: None, problem: None, filter, page: PartitionPage::Worst { limit: ROWS } }
+    PartitionQuery {
+        topic: None,
+        problem: None,
+        filter,
+        page: PartitionPage::Worst { limit: ROWS },
+    }
 }
 
 /// Returns the address of the page for a query. [`query_at`] reads it.
-pub(super) fn address(PartitionQuery { topic, problem, filter, page }: &PartitionQuery) -> String {
-    let problem = PROBLEMS.iter().find(|(known, ..)| Some(*known) == *problem).map(|(_, name, _)| (*name).to_owned());
+pub(super) fn address(
+    PartitionQuery {
+        topic,
+        problem,
+        filter,
+        page,
+    }: &PartitionQuery,
+) -> String {
+    let problem = PROBLEMS
+        .iter()
+        .find(|(known, ..)| Some(*known) == *problem)
+        .map(|(_, name, _)| (*name).to_owned());
     let rows = match page {
         PartitionPage::Worst { limit } if *limit != ROWS => Some(limit.to_string()),
         _ => None,
@@ -58,20 +94,37 @@ pub(super) fn address(PartitionQuery { topic, problem, filter, page }: &Partitio
         ("search", filter.search.as_ref().map(ToString::to_string)),
         ("broker", filter.broker.as_ref().map(ToString::to_string)),
         ("leader", filter.leader.as_ref().map(ToString::to_string)),
-        ("out_of_sync", filter.out_of_sync.as_ref().map(ToString::to_string)),
-        ("stops_without", filter.stops_without.as_ref().map(ToString::to_string)),
+        (
+            "out_of_sync",
+            filter.out_of_sync.as_ref().map(ToString::to_string),
+        ),
+        (
+            "stops_without",
+            filter.stops_without.as_ref().map(ToString::to_string),
+        ),
         ("reassigning", filter.reassigning.then(|| "yes".to_owned())),
         ("rows", rows),
     ];
-    let given = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
-    if parameters.is_empty() { "/partitions".to_owned() } else { format!("/partitions?{parameters}") }
+    let given = parameters
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)));
+    let parameters = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(given)
+        .finish();
+    if parameters.is_empty() {
+        "/partitions".to_owned()
+    } else {
+        format!("/partitions?{parameters}")
+    }
 }
 
 /// Reads the query from an address. Returns `None` if a parameter is invalid.
 pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
     fn read<T: std::str::FromStr>(uri: &Uri, name: &str) -> Option<Option<T>> {
-        parameter(uri, name).map(|text| text.parse()).transpose().ok()
+        parameter(uri, name)
+            .map(|text| text.parse())
+            .transpose()
+            .ok()
     }
     let problem = match parameter(uri, "problem") {
         Some(text) => Some(PROBLEMS.iter().find(|(_, name, _)| *name == text)?.0),
@@ -79,8 +132,14 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
     };
     // People type "orders 7" or "order*", and names of topics contain neither spaces nor stars.
     let search = parameter(uri, "search").and_then(|text| {
-        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter));
-        words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").parse().ok()
+        let words =
+            text.split(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter));
+        words
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join("-")
+            .parse()
+            .ok()
     });
     let filter = PartitionFilter {
         search,
@@ -90,8 +149,15 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
         stops_without: read(uri, "stops_without")?,
         reassigning: parameter(uri, "reassigning").is_some(),
     };
-    let page = PartitionPage::Worst { limit: read(uri, "rows")?.unwrap_or(ROWS) };
-    Some(PartitionQuery { topic: read(uri, "topic")?, problem, filter, page })
+    let page = PartitionPage::Worst {
+        limit: read(uri, "rows")?.unwrap_or(ROWS),
+    };
+    Some(PartitionQuery {
+        topic: read(uri, "topic")?,
+        problem,
+        filter,
+        page,
+    })
 }
 
 /// A number that leads to the partitions that it counts. Zero leads nowhere.
@@ -111,7 +177,11 @@ pub(super) async fn ask(site: &Site, query: &PartitionQuery) -> Result<Partition
     }
 }
 
-pub(super) async fn page(site: &Site, status: &StatusView, query: &PartitionQuery) -> Result<Page, PageError> {
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    query: &PartitionQuery,
+) -> Result<Page, PageError> {
     let view = ask(site, query).await?;
     let mut found = html! {};
     if let Some(search) = &query.filter.search {
@@ -128,17 +198,32 @@ pub(super) async fn page(site: &Site, status: &StatusView, query: &PartitionQuer
     let sign = match view.partitions.first() {
         None if query.filter.search.is_some() => Sign::Unknown,
         Some(worst) if has_stopped(worst) => Sign::Bad,
-        Some(worst) if !worst.problems.is_empty() || query.filter.stops_without.is_some() => Sign::Warning,
+        Some(worst) if !worst.problems.is_empty() || query.filter.stops_without.is_some() => {
+            Sign::Warning
+        }
         _ => Sign::Good,
     };
     let headline = headline(query, view.counts.matching(query.problem));
-    let parts = vec![parts::verdict(sign, &headline, &found), list(query, &view, status)];
-    Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Topics, parts })
+    let parts = vec![
+        parts::verdict(sign, &headline, &found),
+        list(query, &view, status),
+    ];
+    Ok(Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Topics,
+        parts,
+    })
 }
 
 /// Returns the topics that somebody may have meant.
 async fn similar(site: &Site, name: &TopicName) -> Vec<String> {
-    match site.ask(RequestBody::Partitions(PartitionQuery { topic: Some(name.clone()), ..all() })).await {
+    match site
+        .ask(RequestBody::Partitions(PartitionQuery {
+            topic: Some(name.clone()),
+            ..all()
+        }))
+        .await
+    {
         OperatorResponse::NotFound(NotFound::Topic { similar, .. }) => similar,
         _ => Vec::new(),
     }
@@ -152,15 +237,36 @@ pub(super) fn topic_links<T: Display>(label: &str, names: impl IntoIterator<Item
 }
 
 /// Says how many partitions meet the conditions of a query.
-fn headline(PartitionQuery { topic, problem, filter, .. }: &PartitionQuery, count: u32) -> String {
-    let (has, is, refuses, matches) =
-        if count <= 1 { ("has", "is", "refuses", "matches") } else { ("have", "are", "refuse", "match") };
+fn headline(
+    PartitionQuery {
+        topic,
+        problem,
+        filter,
+        ..
+    }: &PartitionQuery,
+    count: u32,
+) -> String {
+    let (has, is, refuses, matches) = if count <= 1 {
+        ("has", "is", "refuses", "matches")
+    } else {
+        ("have", "are", "refuse", "match")
+    };
     let conditions = [
-        filter.search.as_ref().map(|text| format!("{matches} “{text}”")),
-        filter.broker.map(|broker| format!("{has} a replica on {broker}")),
+        filter
+            .search
+            .as_ref()
+            .map(|text| format!("{matches} “{text}”")),
+        filter
+            .broker
+            .map(|broker| format!("{has} a replica on {broker}")),
         filter.leader.map(|broker| format!("{is} led by {broker}")),
-        filter.out_of_sync.map(|broker| format!("{is} not in sync on {broker}")),
-        filter.stops_without.as_ref().map(|target| format!("would stop without {target}").replace(':', " ")),
+        filter
+            .out_of_sync
+            .map(|broker| format!("{is} not in sync on {broker}")),
+        filter
+            .stops_without
+            .as_ref()
+            .map(|target| format!("would stop without {target}").replace(':', " ")),
         filter.reassigning.then(|| format!("{is} being reassigned")),
         problem.map(|problem| match problem {
             PartitionProblem::Offline => format!("{has} no leader that answers"),
@@ -170,12 +276,28 @@ fn headline(PartitionQuery { topic, problem, filter, .. }: &PartitionQuery, coun
             PartitionProblem::Lagging => format!("{has} a replica that lags"),
         }),
     ];
-    let (conditions, partitions) = (join_and(conditions.into_iter().flatten()), count_text(count, "partition"));
+    let (conditions, partitions) = (
+        join_and(conditions.into_iter().flatten()),
+        count_text(count, "partition"),
+    );
     if conditions.is_empty() {
-        return format!("{} has {partitions}.", topic.as_ref().map_or("The cluster", TopicName::text));
+        return format!(
+            "{} has {partitions}.",
+            topic.as_ref().map_or("The cluster", TopicName::text)
+        );
     }
-    let of_topic = topic.as_ref().map(|topic| format!(" of {topic}")).unwrap_or_default();
-    format!("{}{of_topic} {conditions}.", if count == 0 { "No partition" } else { &partitions })
+    let of_topic = topic
+        .as_ref()
+        .map(|topic| format!(" of {topic}"))
+        .unwrap_or_default();
+    format!(
+        "{}{of_topic} {conditions}.",
+        if count == 0 {
+            "No partition"
+        } else {
+            &partitions
+        }
+    )
 }
 
 pub(super) fn search_form() -> Markup {
@@ -220,16 +342,21 @@ fn problem_links(query: &PartitionQuery, counts: PartitionCounts) -> Markup {
 }
 
 fn has_stopped(partition: &PartitionView) -> bool {
-    partition
-        .problems
-        .iter()
-        .any(|problem| matches!(problem, PartitionProblem::Offline | PartitionProblem::UnderMinIsr))
+    partition.problems.iter().any(|problem| {
+        matches!(
+            problem,
+            PartitionProblem::Offline | PartitionProblem::UnderMinIsr
+        )
+    })
 }
 
 /// The replicas of each partition, with racks as columns.
 fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
-    let racks: BTreeMap<BrokerId, Option<&Rack>> =
-        status.brokers.iter().map(|broker| (broker.id, broker.rack.as_ref())).collect();
+    let racks: BTreeMap<BrokerId, Option<&Rack>> = status
+        .brokers
+        .iter()
+        .map(|broker| (broker.id, broker.rack.as_ref()))
+        .collect();
     let columns: BTreeSet<Option<&Rack>> = racks.values().copied().collect();
     let silent = status.silent_brokers();
     let replica = |replica: &ReplicaView, leader: Option<BrokerId>| {

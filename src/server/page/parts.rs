@@ -52,7 +52,9 @@ pub(super) fn verdict_with(sign: Sign, headline: &str, more: &Markup, actions: &
 
 /// Splits a text into a headline and the rest, at the first full stop, colon or semicolon.
 pub(super) fn first_sentence(text: &Text) -> (String, Text) {
-    let (first, more) = text.split_once(&[". ", ": ", "; ", "\n"]).unwrap_or_else(|| (text.clone(), Text::default()));
+    let (first, more) = text
+        .split_once(&[". ", ": ", "; ", "\n"])
+        .unwrap_or_else(|| (text.clone(), Text::default()));
     (full_sentence(&first).plain(), full_sentence(&more))
 }
 
@@ -82,23 +84,34 @@ fn json(request: &RequestBody) -> String {
     serde_json::to_string(request).unwrap_or_default()
 }
 
-/// Returns whether the page offers a request to the visitor. It offers to plan a change only to those who may request it.
+/// Returns whether the page offers a request to the visitor. It offers to plan a change only to
+/// those who may request it.
 pub(super) fn may(visitor: &Visitor, request: &RequestBody) -> bool {
     match request {
-        RequestBody::Change(ChangeCommand::Preview { request, .. }) => {
-            may(visitor, &RequestBody::Change(ChangeCommand::propose(request.clone())))
-        }
+        RequestBody::Change(ChangeCommand::Preview { request, .. }) => may(
+            visitor,
+            &RequestBody::Change(ChangeCommand::propose(request.clone())),
+        ),
         other => other.rule().role <= visitor.role,
     }
 }
 
 /// A button that sends a request. It is missing if the visitor may not send it.
-pub(super) fn button(visitor: &Visitor, request: &RequestBody, label: &str, is_main: bool) -> Markup {
+pub(super) fn button(
+    visitor: &Visitor,
+    request: &RequestBody,
+    label: &str,
+    is_main: bool,
+) -> Markup {
     if !may(visitor, request) {
         return html! {};
     }
     let class = if is_main { "button main" } else { "button" };
-    form(request, &html! {}, &html! { button class=(class) { (label) } })
+    form(
+        request,
+        &html! {},
+        &html! { button class=(class) { (label) } },
+    )
 }
 
 /// A button within a sentence, where HTML allows no form.
@@ -107,11 +120,20 @@ pub(super) fn inline_button(request: &RequestBody, label: &str) -> Markup {
 }
 
 /// A button with a field for the reason, which the audit log keeps.
-pub(super) fn with_reason(visitor: &Visitor, request: &RequestBody, field: &str, label: &str) -> Markup {
+pub(super) fn with_reason(
+    visitor: &Visitor,
+    request: &RequestBody,
+    field: &str,
+    label: &str,
+) -> Markup {
     if !may(visitor, request) {
         return html! {};
     }
-    form(request, &reason(field, 12), &html! { button.button { (label) } })
+    form(
+        request,
+        &reason(field, 12),
+        &html! { button.button { (label) } },
+    )
 }
 
 /// The field for a reason, with room for this many characters.
@@ -121,8 +143,13 @@ pub(super) fn reason(field: &str, size: u8) -> Markup {
 
 /// The buttons for a failover that waits for a person.
 pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
-    let Ok(digest) = plan.short().parse::<DigestPrefix>() else { return html! {} };
-    let reject = RequestBody::Reject { digest: digest.clone(), reason: Reason::to_fill_in() };
+    let Ok(digest) = plan.short().parse::<DigestPrefix>() else {
+        return html! {};
+    };
+    let reject = RequestBody::Reject {
+        digest: digest.clone(),
+        reason: Reason::to_fill_in(),
+    };
     if visitor.role < reject.rule().role {
         return html! { "To approve it, " a href="/sign-in" { "sign in" } " or type " code { "tanist approve " (plan.short()) } };
     }
@@ -153,12 +180,14 @@ pub(super) fn broker_link(broker: BrokerId) -> Markup {
     html! { a href={ "/brokers/" (broker) } { (broker) } }
 }
 
-/// Text of the command line, with its line breaks. Brokers, incidents and changes link to their pages.
+/// Text of the command line, with its line breaks. Brokers, incidents and changes link to their
+/// pages.
 pub(super) fn text(text: &str) -> Markup {
     html! { pre.text { (linked(text.trim_end())) } }
 }
 
-/// Words with a link at each ID of a broker, an incident or a change. IDs have a fixed form, whatever the sentence is.
+/// Words with a link at each ID of a broker, an incident or a change. IDs have a fixed form,
+/// whatever the sentence is.
 pub(super) fn linked(text: &str) -> Markup {
     let is_part_of_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     html! {
@@ -172,12 +201,18 @@ pub(super) fn linked(text: &str) -> Markup {
 
 /// Returns the page about a name such as `b2`, `inc-17` or `chg-31`.
 fn page_about(word: &str) -> Option<String> {
-    let folder = match word.find(|letter: char| letter.is_ascii_digit()).map(|digits| word.split_at(digits))? {
+    let folder = match word
+        .find(|letter: char| letter.is_ascii_digit())
+        .map(|digits| word.split_at(digits))?
+    {
         ("b", _) => "brokers",
         ("inc-", _) => "incidents",
         ("chg-", _) => "changes",
         _ => return None,
     };
-    let has_number = word.trim_start_matches(|letter: char| !letter.is_ascii_digit()).parse::<u32>().is_ok();
+    let has_number = word
+        .trim_start_matches(|letter: char| !letter.is_ascii_digit())
+        .parse::<u32>()
+        .is_ok();
     has_number.then(|| format!("/{folder}/{word}"))
 }

@@ -26,12 +26,16 @@ const TOKEN: &str = "token";
 const REVOKE: &str = "revoke";
 
 pub(super) async fn part(site: &Site) -> Markup {
-    let OperatorResponse::People(PeopleView { people }) = site.ask(RequestBody::People).await else { return html! {} };
+    let OperatorResponse::People(PeopleView { people }) = site.ask(RequestBody::People).await
+    else {
+        return html! {};
+    };
     let may_change = site.visitor.role == UserRole::Admin;
     html! {
         section.part id="people" {
             (parts::heading("People and programs",
-                "Everybody else may read, but only on the machines of the nodes or with a certificate."))
+                "Everybody else may read, but only on the machines of the nodes or with a \
+                 certificate."))
             @if !people.is_empty() {
                 table.table {
                     thead { tr {
@@ -97,7 +101,11 @@ pub(super) async fn send(
     }
     let field = |name| forms::field(&body, name).unwrap_or_default();
     let site = server.site.seen_by(visitor);
-    let attempt = forms::Attempt { request: None, seen_plan: None, back: "/settings#people".to_owned() };
+    let attempt = forms::Attempt {
+        request: None,
+        seen_plan: None,
+        back: "/settings#people".to_owned(),
+    };
     let person = match field("name").parse() {
         Ok(PersonName(person)) => person,
         Err(why) => return answer::show_mistake(&site, &format!("Name: {why}."), &attempt).await,
@@ -106,28 +114,43 @@ pub(super) async fn send(
         && let OperatorResponse::People(known) = site.ask(RequestBody::People).await
         && known.people.contains_key(&person)
     {
-        let why = format!("Tanist did nothing.\n{person} is in the list already. Change the role there.");
+        let why =
+            format!("Tanist did nothing.\n{person} is in the list already. Change the role there.");
         return frame::problem(StatusCode::CONFLICT, &why);
     }
-    let token = if field("do") == TOKEN { create_token() } else { None };
+    let token = if field("do") == TOKEN {
+        create_token()
+    } else {
+        None
+    };
     let request = match (field("do").as_str(), field("role").parse(), &token) {
         (ADD | ROLE, Ok(role), _) => role_request(person.clone(), role),
         (REVOKE, ..) => token_request(person.clone(), None),
         (TOKEN, _, Some(token)) => token_request(person.clone(), Some(token)),
-        _ => return frame::problem(StatusCode::BAD_REQUEST, "Tanist did nothing.\nThe form is not complete."),
+        _ => {
+            return frame::problem(
+                StatusCode::BAD_REQUEST,
+                "Tanist did nothing.\nThe form is not complete.",
+            );
+        }
     };
     match (site.ask(request).await, token) {
-        (OperatorResponse::Change(view), token) if view.summary.status == ChangeStatus::Done => match token {
-            Some(token) => show_token(&site, &person, &token).await,
-            None => Redirect::to("/settings#people").into_response(),
-        },
+        (OperatorResponse::Change(view), token) if view.summary.status == ChangeStatus::Done => {
+            match token {
+                Some(token) => show_token(&site, &person, &token).await,
+                None => Redirect::to("/settings#people").into_response(),
+            }
+        }
         (other, _) => answer::show(&site, &other, &attempt).await,
     }
 }
 
 async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
     let OperatorResponse::Status(status) = site.ask(RequestBody::Status).await else {
-        return frame::problem(StatusCode::OK, &format!("The new token of {person}:\n{token}"));
+        return frame::problem(
+            StatusCode::OK,
+            &format!("The new token of {person}:\n{token}"),
+        );
     };
     let more = html! {
         p { code { (token) } }
@@ -136,10 +159,18 @@ async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
         p { a href="/settings#people" { "Back to the settings" } }
     };
     let parts = vec![
-        parts::verdict(Sign::Good, &format!("{person} has a new token."), "Copy it now."),
+        parts::verdict(
+            Sign::Good,
+            &format!("{person} has a new token."),
+            "Copy it now.",
+        ),
         html! { section.part id="token" { (more) } },
     ];
-    let page = Page { title: "New token".to_owned(), tab: Tab::Settings, parts };
+    let page = Page {
+        title: "New token".to_owned(),
+        tab: Tab::Settings,
+        parts,
+    };
     let page = site.frame(page, status).html(None);
     ([(CACHE_CONTROL, "no-store")], Html(page)).into_response()
 }

@@ -24,16 +24,33 @@ const DOCTOR_COLUMNS: u16 = 110;
 
 const REASON_FIELD: &str = "/change/propose/request/tanist_setting/reason";
 const MODES: [(Mode, &str, &str); 3] = [
-    (Mode::Observe, "Observe", "It changes nothing, and records what it would do."),
+    (
+        Mode::Observe,
+        "Observe",
+        "It changes nothing, and records what it would do.",
+    ),
     (Mode::Approve, "Approve", "Each plan waits for a person."),
-    (Mode::Auto, "Auto", "It sends plans at once if they can be undone in seconds."),
+    (
+        Mode::Auto,
+        "Auto",
+        "It sends plans at once if they can be undone in seconds.",
+    ),
 ];
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let (headline, more) = match status.mode {
-        Mode::Observe => ("Tanist only watches.", "It changes nothing in Kafka, and records what it would do."),
-        Mode::Approve => ("Tanist asks before it acts.", "Each plan waits until a person approves it."),
-        Mode::Auto => ("Tanist acts by itself if it can undo the plan.", "All other plans wait for a person."),
+        Mode::Observe => (
+            "Tanist only watches.",
+            "It changes nothing in Kafka, and records what it would do.",
+        ),
+        Mode::Approve => (
+            "Tanist asks before it acts.",
+            "Each plan waits until a person approves it.",
+        ),
+        Mode::Auto => (
+            "Tanist acts by itself if it can undo the plan.",
+            "All other plans wait for a person.",
+        ),
     };
     let parts = vec![
         parts::verdict(Sign::Good, headline, more),
@@ -46,12 +63,24 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         history(status, site).await,
         files(site),
     ];
-    Page { title: "Settings".to_owned(), tab: Tab::Settings, parts }
+    Page {
+        title: "Settings".to_owned(),
+        tab: Tab::Settings,
+        parts,
+    }
 }
 
 fn change(name: &str, value: &str) -> RequestBody {
-    let (name, value, reason) = (name.to_owned(), Some(value.to_owned()), Some(Reason::to_fill_in()));
-    RequestBody::Change(ChangeCommand::propose(ChangeRequest::TanistSetting { name, value, reason }))
+    let (name, value, reason) = (
+        name.to_owned(),
+        Some(value.to_owned()),
+        Some(Reason::to_fill_in()),
+    );
+    RequestBody::Change(ChangeCommand::propose(ChangeRequest::TanistSetting {
+        name,
+        value,
+        reason,
+    }))
 }
 
 fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
@@ -74,7 +103,9 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
                     p.soft { "Only an admin can change the settings on this page." }
                 } @else {
                     p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Change the mode" } " "
-                        span.soft { "Limiting Tanist takes effect at once. Allowing it more needs an approval." }
+                        span.soft {
+                            "Limiting Tanist takes effect at once. Allowing it more needs an \
+                             approval." }
                     }
                 }
             }
@@ -83,19 +114,30 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
 }
 
 fn house_rules(status: &StatusView, site: &Site) -> Markup {
-    let changed = status.settings.get(HOUSE_RULES).map(|changed| &changed.value);
+    let changed = status
+        .settings
+        .get(HOUSE_RULES)
+        .map(|changed| &changed.value);
     let list = changed.or(site.options.settings.get(HOUSE_RULES));
-    let rules: Vec<String> = list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
-    let (request, has_model) = (change(HOUSE_RULES, "[]"), site.options.settings.contains_key("llm.url"));
+    let rules: Vec<String> = list
+        .and_then(|list| serde_json::from_str(list).ok())
+        .unwrap_or_default();
+    let (request, has_model) = (
+        change(HOUSE_RULES, "[]"),
+        site.options.settings.contains_key("llm.url"),
+    );
     html! {
         section.part id="rules" {
             (parts::heading("House rules",
-                "If the language model says that a change or a failback breaks one, it waits for a person."))
+                "If the language model says that a change or a failback breaks one, it waits for \
+                 a person."))
             @if !rules.is_empty() { ol.rules { @for rule in &rules { li { (rule) } } } }
             @if !has_model {
                 p.soft { "Only a language model can check rules. Name one in " code { "llm.url" } " and " code { "llm.model" } "." }
             } @else if rules.is_empty() {
-                p.soft { "There are none yet. With rules, the names of topics and racks go to the model's server." }
+                p.soft {
+                    "There are none yet. With rules, the names of topics and racks go to the \
+                     model's server." }
             }
             @if parts::may(&site.visitor, &request) && (has_model || !rules.is_empty()) { details {
                 summary.link { "Change the rules" }
@@ -143,7 +185,9 @@ fn others(status: &StatusView, site: &Site) -> Markup {
 }
 
 fn receivers(site: &Site) -> Markup {
-    let test = RequestBody::TestAlerts { level: AlertLevel::Information };
+    let test = RequestBody::TestAlerts {
+        level: AlertLevel::Information,
+    };
     html! {
         section.part id="receivers" {
             header {
@@ -185,10 +229,13 @@ async fn rights(site: &Site) -> Markup {
 }
 
 async fn history(status: &StatusView, site: &Site) -> Markup {
-    let OperatorResponse::Changes(changes) = site.ask(RequestBody::Change(ChangeCommand::List)).await else {
+    let OperatorResponse::Changes(changes) =
+        site.ask(RequestBody::Change(ChangeCommand::List)).await
+    else {
         return html! {};
     };
-    let is_own = |change: &&ChangeSummary| matches!(change.request, ChangeRequest::TanistSetting { .. });
+    let is_own =
+        |change: &&ChangeSummary| matches!(change.request, ChangeRequest::TanistSetting { .. });
     let own: Vec<&ChangeSummary> = changes.iter().filter(is_own).take(HISTORY_MAX).collect();
     html! {
         section.part id="history" { @if !own.is_empty() {

@@ -1,5 +1,5 @@
-//! Signing in with a token, or at the company's identity provider. The browser keeps the session in a cookie that no
-//! script can read.
+//! Signing in with a token, or at the company's identity provider. The browser keeps the session in
+//! a cookie that no script can read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use maud::{Markup, html};
 use super::site::{PageError, parameter};
 use super::{forms, frame};
 use crate::server::access::{
-    Access, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie, session_cookie,
+    Access, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie,
+    session_cookie,
 };
 use crate::server::http::Client;
 use tanist_model::ids::Person;
@@ -35,8 +36,11 @@ pub(super) async fn page(
     if !access.accepts_tokens_from(&client) {
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
-    // Only this token may stand in an address. Browsers keep addresses, and other tokens stay valid for a long time.
-    if let Some(visitor) = parameter(&uri, "token").and_then(|token| access.owner_of_start_token(&token)) {
+    // Only this token may stand in an address. Browsers keep addresses, and other tokens stay valid
+    // for a long time.
+    if let Some(visitor) =
+        parameter(&uri, "token").and_then(|token| access.owner_of_start_token(&token))
+    {
         return begin_session(&access, &visitor.person, &client, &next_page(&uri));
     }
     let start = format!("/sign-in/start?{}", encode(&[("next", &next_page(&uri))]));
@@ -54,7 +58,9 @@ pub(super) async fn page(
 }
 
 fn encode(pairs: &[(&str, &str)]) -> String {
-    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+    form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(pairs)
+        .finish()
 }
 
 /// Sends the person to the identity provider.
@@ -64,7 +70,11 @@ pub(super) async fn start(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    let Some(provider) = access.provider.as_ref().filter(|_| access.accepts_tokens_from(&client)) else {
+    let Some(provider) = access
+        .provider
+        .as_ref()
+        .filter(|_| access.accepts_tokens_from(&client))
+    else {
         return PageError::NotFound.into_response();
     };
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
@@ -90,49 +100,81 @@ pub(super) async fn finish(
 ) -> Response {
     let kept = cookie(&headers, SECRETS_COOKIE).unwrap_or_default();
     let kept = |name| forms::field(&kept, name).unwrap_or_default();
-    let secrets = SignInSecrets { state: kept("state"), nonce: kept("nonce"), verifier: kept("verifier") };
-    let Some(provider) = &access.provider else { return PageError::NotFound.into_response() };
+    let secrets = SignInSecrets {
+        state: kept("state"),
+        nonce: kept("nonce"),
+        verifier: kept("verifier"),
+    };
+    let Some(provider) = &access.provider else {
+        return PageError::NotFound.into_response();
+    };
     let code = match (parameter(&uri, "code"), parameter(&uri, "error")) {
-        (Some(code), _) if !secrets.state.is_empty() && parameter(&uri, "state").as_ref() == Some(&secrets.state) => {
+        (Some(code), _)
+            if !secrets.state.is_empty()
+                && parameter(&uri, "state").as_ref() == Some(&secrets.state) =>
+        {
             code
         }
         (_, Some(why)) => return provider_problem(&format!("it refuses: {why}")),
         _ => {
-            let why = "You are not signed in.\nThis took longer than ten minutes, or began in another browser. Sign in again.";
+            let why = "You are not signed in.\n\
+                 This took longer than ten minutes, or began in another browser. Sign in again.";
             return frame::problem(StatusCode::BAD_REQUEST, why);
         }
     };
-    let person = match provider.finish(callback(&client, &headers), code, secrets).await {
+    let person = match provider
+        .finish(callback(&client, &headers), code, secrets)
+        .await
+    {
         Ok(person) => person,
         Err(why) => return provider_problem(&why),
     };
-    if access.people.role_of(&person).is_none_or(|role| role == UserRole::Excluded) {
+    if access
+        .people
+        .role_of(&person)
+        .is_none_or(|role| role == UserRole::Excluded)
+    {
         let why = format!(
-            "You are not signed in.\n{person} has no role. An admin can give one on the page Settings, or with `tanist people`."
+            "You are not signed in.\n\
+             {person} has no role. An admin can give one on the page Settings, or with `tanist \
+             people`."
         );
         return frame::problem(StatusCode::FORBIDDEN, &why);
     }
     tracing::info!(%person, "signed in at the identity provider");
-    let next = Some(kept("next")).filter(|next| is_own_page(next)).unwrap_or_else(|| "/".to_owned());
+    let next = Some(kept("next"))
+        .filter(|next| is_own_page(next))
+        .unwrap_or_else(|| "/".to_owned());
     begin_session(&access, &person, &client, &next)
 }
 
 fn begin_session(access: &Access, person: &Person, client: &Client, next: &str) -> Response {
     match access.open_session(person) {
         Some(session) => with_cookie(&session, SESSION_LASTS, client, next),
-        None => frame::problem(StatusCode::INTERNAL_SERVER_ERROR, "The system has no random numbers."),
+        None => frame::problem(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "The system has no random numbers.",
+        ),
     }
 }
 
 /// Returns where the identity provider sends people back to. It must allow this address.
 fn callback(client: &Client, headers: &HeaderMap) -> String {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    format!("{}://{host}/sign-in/callback", if client.is_encrypted { "https" } else { "http" })
+    let host = headers
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default();
+    format!(
+        "{}://{host}/sign-in/callback",
+        if client.is_encrypted { "https" } else { "http" }
+    )
 }
 
 fn provider_problem(why: &str) -> Response {
     tracing::warn!(why, "somebody could not sign in at the identity provider");
-    let text = format!("You are not signed in.\nThe identity provider did not confirm who you are: {why}.");
+    let text = format!(
+        "You are not signed in.\nThe identity provider did not confirm who you are: {why}."
+    );
     frame::problem(StatusCode::BAD_GATEWAY, &text)
 }
 
@@ -151,7 +193,10 @@ pub(super) async fn sign_in(
     }
     let Some(visitor) = forms::field(&body, "token").and_then(|token| access.owner(&token)) else {
         tokio::time::sleep(WRONG_TOKEN_DELAY).await;
-        return (StatusCode::UNAUTHORIZED, Html(form(&access, &html! {}, Some(Denied::WrongToken)).into_string()))
+        return (
+            StatusCode::UNAUTHORIZED,
+            Html(form(&access, &html! {}, Some(Denied::WrongToken)).into_string()),
+        )
             .into_response();
     };
     begin_session(&access, &visitor.person, &client, &next_page(&uri))
@@ -178,24 +223,37 @@ pub(crate) fn address(next: &str) -> String {
 
 /// Returns the page that somebody wanted to see before signing in.
 fn next_page(uri: &Uri) -> String {
-    parameter(uri, "next").filter(|next| is_own_page(next)).unwrap_or_else(|| "/".to_owned())
+    parameter(uri, "next")
+        .filter(|next| is_own_page(next))
+        .unwrap_or_else(|| "/".to_owned())
 }
 
-/// Returns whether an address stays on this node. Browsers read `//` and `/\` as the beginning of another host, and leave
-/// out tabs.
+/// Returns whether an address stays on this node. Browsers read `//` and `/\` as the beginning of
+/// another host, and leave out tabs.
 fn is_own_page(address: &str) -> bool {
     let is_odd = |letter: char| letter == '\\' || letter.is_ascii_control();
     address.starts_with('/') && !address.starts_with("//") && !address.contains(is_odd)
 }
 
 fn with_cookie(session: &str, lasts: Duration, client: &Client, next: &str) -> Response {
-    ([(SET_COOKIE, cookie_text(SESSION_COOKIE, session, lasts, client))], Redirect::to(next)).into_response()
+    (
+        [(
+            SET_COOKIE,
+            cookie_text(SESSION_COOKIE, session, lasts, client),
+        )],
+        Redirect::to(next),
+    )
+        .into_response()
 }
 
-/// `Lax` sends the cookie also with links from alerts. Forms of other sites are refused by [`forms::is_own`].
+/// `Lax` sends the cookie also with links from alerts. Forms of other sites are refused by
+/// [`forms::is_own`].
 fn cookie_text(name: &str, value: &str, lasts: Duration, client: &Client) -> String {
     let secure = if client.is_encrypted { "; Secure" } else { "" };
-    format!("{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}", lasts.as_secs())
+    format!(
+        "{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}",
+        lasts.as_secs()
+    )
 }
 
 fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
@@ -204,7 +262,8 @@ fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
             svg.mark aria-hidden="true" { use href="#mark" {} }
             h1 { "Sign in to Tanist" }
             (known)
-            // Without an address, the form keeps the one of this page, and with it the parameter `next`.
+            // Without an address, the form keeps the one of this page, and with it the parameter
+            // `next`.
             form.part method="post" {
                 label.field { "Token "
                     input name="token" type="password" autocomplete="current-password" required autofocus;
@@ -231,7 +290,13 @@ mod tests {
     #[test]
     fn signing_in_never_leads_to_another_site() {
         assert!(is_own_page("/incidents/inc-17"));
-        for other in ["https://evil.example", "//evil.example", "/\\evil.example", "/\t/evil.example", ""] {
+        for other in [
+            "https://evil.example",
+            "//evil.example",
+            "/\\evil.example",
+            "/\t/evil.example",
+            "",
+        ] {
             assert!(!is_own_page(other), "{other}");
         }
     }

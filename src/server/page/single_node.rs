@@ -1,4 +1,5 @@
-//! What only a single node shows on the page `Cluster`: what it cannot see, and the way to automatic failover.
+//! What only a single node shows on the page `Cluster`: what it cannot see, and the way to
+//! automatic failover.
 
 use maud::{Markup, html};
 
@@ -12,7 +13,11 @@ const SETTINGS_FILE: &str = "/etc/tanist/tanist.toml";
 /// Says what Kafka hides from this node's user. The element is empty if there is nothing.
 pub(super) fn hidden(site: &Site, status: &StatusView, partition_count: Option<u32>) -> Markup {
     let lines = render::hidden_by_kafka(status, partition_count);
-    let cluster = site.options.watch_arguments.clone().unwrap_or_else(|| format!("--config {SETTINGS_FILE}"));
+    let cluster = site
+        .options
+        .watch_arguments
+        .clone()
+        .unwrap_or_else(|| format!("--config {SETTINGS_FILE}"));
     html! {
         section.part id="hidden" hidden[lines.is_empty()] {
             h2 { "What Tanist cannot see" }
@@ -24,9 +29,17 @@ pub(super) fn hidden(site: &Site, status: &StatusView, partition_count: Option<u
 
 pub(super) fn next_steps(site: &Site) -> Markup {
     let watch_arguments = site.options.watch_arguments.as_deref();
-    let servers = site.options.settings.get("kafka.bootstrap.servers").map(String::as_str).unwrap_or_default();
-    let has_login =
-        site.options.settings.get("kafka.brokers_security.protocol").is_some_and(|it| it != "\"PLAINTEXT\"");
+    let servers = site
+        .options
+        .settings
+        .get("kafka.bootstrap.servers")
+        .map(String::as_str)
+        .unwrap_or_default();
+    let has_login = site
+        .options
+        .settings
+        .get("kafka.brokers_security.protocol")
+        .is_some_and(|it| it != "\"PLAINTEXT\"");
     html! {
         section.part id="next-steps" {
             (parts::heading("Next steps", "Each step is useful by itself. docs/install.md has the details."))
@@ -35,7 +48,9 @@ pub(super) fn next_steps(site: &Site) -> Markup {
             }
             ol.points {
                 @if watch_arguments.is_some() { li {
-                    p { b { "Keep it running. " } "One node keeps the history, sends alerts, and records what it would have done. Install the package, and write " code { (SETTINGS_FILE) } ":" }
+                    p { b { "Keep it running. " }
+                        "One node keeps the history, sends alerts, and records what it would \
+                         have done. Install the package, and write " code { (SETTINGS_FILE) } ":" }
                     pre.text { "node.id = 1\npeers = []\nkafka.bootstrap.servers = " (servers) }
                     @if has_login {
                         p { "Add the login that this command prints: " code { "sudo tanist config import client.properties --secrets /etc/tanist" } ". The user tanist must be able to read its files." }
@@ -43,12 +58,16 @@ pub(super) fn next_steps(site: &Site) -> Markup {
                     pre.text { "sudo -u tanist tanist node init --config " (SETTINGS_FILE) "\nsudo systemctl enable --now tanist" }
                 } }
                 li { p {
-                    b { "Run three nodes. " } "Tanist acts only if two of them see the same failure. They begin with a new audit log, so save that of the single node first: "
+                    b { "Run three nodes. " }
+                        "Tanist acts only if two of them see the same failure. They begin with a \
+                         new audit log, so save that of the single node first: "
                     code { "tanist audit export > audit.ndjson" }
                 } }
                 li { p {
                     b { "Let it act. " } "When you agree with what " code { "tanist report" } " says it would have done, run "
-                    code { "tanist change setting act.mode=auto" } ". Other brokers then take over from a dead one without waiting for Kafka's timeout."
+                    code { "tanist change setting act.mode=auto" }
+                        ". Other brokers then take over from a dead one without waiting for \
+                         Kafka's timeout."
                 } }
             }
         }

@@ -10,8 +10,8 @@ use maud::Markup;
 
 use super::frame::{self, Tab};
 use super::{
-    alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts, settings, topic, topics,
-    what_if,
+    alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts,
+    settings, topic, topics, what_if,
 };
 use crate::server::access::Visitor;
 use tanist_model::change::ChangeId;
@@ -20,10 +20,13 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
+use tanist_model::operator::{
+    OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName,
+};
 
 /// Answers a request with the code that also answers the command line.
-pub type Answer = Arc<dyn Fn(OperatorRequest) -> BoxFuture<'static, OperatorResponse> + Send + Sync>;
+pub type Answer =
+    Arc<dyn Fn(OperatorRequest) -> BoxFuture<'static, OperatorResponse> + Send + Sync>;
 
 /// What a node shows to one person.
 #[derive(Clone)]
@@ -97,12 +100,19 @@ pub(super) enum PageError {
 
 impl Site {
     pub fn new(answer: Answer, visitor: Visitor, options: SiteOptions) -> Self {
-        Self { answer, visitor, options: Arc::new(options) }
+        Self {
+            answer,
+            visitor,
+            options: Arc::new(options),
+        }
     }
 
     /// Returns the site as somebody else sees it.
     pub fn seen_by(&self, visitor: Visitor) -> Self {
-        Self { visitor, ..self.clone() }
+        Self {
+            visitor,
+            ..self.clone()
+        }
     }
 
     pub(crate) async fn ask(&self, body: RequestBody) -> OperatorResponse {
@@ -110,8 +120,15 @@ impl Site {
     }
 
     /// Sends a request. A node carries out requests with the same ID only once.
-    pub(crate) async fn ask_once(&self, body: RequestBody, id: Option<RequestId>) -> OperatorResponse {
-        match self.visitor.request(id.unwrap_or_else(crate::command_language::respondent::request_id), body) {
+    pub(crate) async fn ask_once(
+        &self,
+        body: RequestBody,
+        id: Option<RequestId>,
+    ) -> OperatorResponse {
+        match self.visitor.request(
+            id.unwrap_or_else(crate::command_language::respondent::request_id),
+            body,
+        ) {
             Ok(request) => (self.answer)(request).await,
             Err(refusal) => OperatorResponse::Refused(refusal),
         }
@@ -121,7 +138,9 @@ impl Site {
     pub(crate) async fn ask_or_preview(&self, body: RequestBody) -> OperatorResponse {
         let preview = body.to_preview();
         match (self.ask(body).await, preview) {
-            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => self.ask(preview).await,
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => {
+                self.ask(preview).await
+            }
             (answer, _) => answer,
         }
     }
@@ -151,7 +170,11 @@ impl Site {
     }
 
     pub(super) fn frame(&self, page: Page, status: Box<StatusView>) -> FramedPage {
-        FramedPage { page, status, site: self.clone() }
+        FramedPage {
+            page,
+            status,
+            site: self.clone(),
+        }
     }
 }
 
@@ -186,7 +209,8 @@ pub(super) fn parameter(uri: &Uri, name: &str) -> Option<String> {
 }
 
 impl FramedPage {
-    /// Returns the whole page. `address` is where the script gets the updates from, if there are any.
+    /// Returns the whole page. `address` is where the script gets the updates from, if there are
+    /// any.
     pub(super) fn html(&self, address: Option<&str>) -> String {
         frame::html(&self.page, &self.status, &self.site, address).into_string()
     }
@@ -194,8 +218,15 @@ impl FramedPage {
     /// Returns everything that can change, one element each.
     pub(super) fn fragments(&self) -> Vec<String> {
         let Self { page, status, site } = self;
-        let frame = [frame::title(&page.title, status, site), frame::header(page.tab, status, site)];
-        frame.iter().chain(&page.parts).map(|part| part.clone().into_string()).collect()
+        let frame = [
+            frame::title(&page.title, status, site),
+            frame::header(page.tab, status, site),
+        ];
+        frame
+            .iter()
+            .chain(&page.parts)
+            .map(|part| part.clone().into_string())
+            .collect()
     }
 }
 
@@ -208,7 +239,10 @@ impl IntoResponse for PageError {
                     OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
                     _ => StatusCode::SERVICE_UNAVAILABLE,
                 };
-                let text = tanist_text::render::answer_text(&answer, tanist_text::render::Style::plain(u16::MAX));
+                let text = tanist_text::render::answer_text(
+                    &answer,
+                    tanist_text::render::Style::plain(u16::MAX),
+                );
                 let (first, more) = parts::first_sentence(&text);
                 (status, format!("{first}\n{}", more.plain()))
             }

@@ -9,7 +9,8 @@ use super::site::{Screen, Site, SiteOptions};
 use crate::server::access::Visitor;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
 use tanist_model::change::{
-    ChangeCommand, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
+    ChangeCommand, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary,
+    ChangeView,
 };
 use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
 use tanist_model::observation::{Fact, Observation, TopologyReading};
@@ -34,22 +35,44 @@ fn rack(broker: i32) -> Option<Rack> {
 fn topology(topics: i32) -> Topology {
     let mut topology = Topology::default();
     for id in 1..=BROKERS {
-        let registration = Registration { rack: rack(id), state: BrokerState::Active };
+        let registration = Registration {
+            rack: rack(id),
+            state: BrokerState::Active,
+        };
         topology.brokers.insert(BrokerId(id), registration);
     }
     for number in 0..topics {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&number.to_be_bytes());
         let topic = TopicId(bytes);
-        topology.topics.insert(topic, Topic { name: format!("topic-{number}"), internal: false, min_isr: Some(2) });
+        topology.topics.insert(
+            topic,
+            Topic {
+                name: format!("topic-{number}"),
+                internal: false,
+                min_isr: Some(2),
+            },
+        );
         for partition in 0..PARTITIONS_PER_TOPIC {
             let first = number * PARTITIONS_PER_TOPIC + partition;
-            let replicas = [first, first + 1, first + 2].map(|broker| BrokerId(1 + broker % BROKERS)).to_vec();
+            let replicas = [first, first + 1, first + 2]
+                .map(|broker| BrokerId(1 + broker % BROKERS))
+                .to_vec();
             let isr = replicas.iter().copied().collect();
-            let partition_id = PartitionId { topic, number: partition };
+            let partition_id = PartitionId {
+                topic,
+                number: partition,
+            };
             let leader = replicas.first().copied();
             let (leader_epoch, elr) = (LeaderEpoch(1), BTreeSet::new());
-            let partition = Partition { leader, leader_epoch, replicas, isr, elr, reassigning: false };
+            let partition = Partition {
+                leader,
+                leader_epoch,
+                replicas,
+                isr,
+                elr,
+                reassigning: false,
+            };
             topology.partitions.insert(partition_id, partition);
         }
     }
@@ -59,8 +82,17 @@ fn topology(topics: i32) -> Topology {
 /// Returns the site of a node that knows this cluster.
 fn site(topology: Topology) -> Site {
     let monitor = SharedMonitor::default();
-    let reading = TopologyReading { topology: Arc::new(topology), sources: [].into(), sent_at: NOW };
-    monitor.with(|monitor| monitor.note(&Observation { at: NOW, fact: Fact::Topology(reading) }));
+    let reading = TopologyReading {
+        topology: Arc::new(topology),
+        sources: [].into(),
+        sent_at: NOW,
+    };
+    monitor.with(|monitor| {
+        monitor.note(&Observation {
+            at: NOW,
+            fact: Fact::Topology(reading),
+        })
+    });
     monitor.with(|monitor| monitor.sample_brokers(NOW, 0, Duration::from_secs(10)));
     let brokers = (1..=BROKERS).map(|id| BrokerView {
         rack: rack(id),
@@ -70,26 +102,52 @@ fn site(topology: Topology) -> Site {
         observations: BTreeMap::new(),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });
-    let status = StatusView { brokers: brokers.collect(), ..StatusView::empty() };
-    let settings = AnswerSettings { log_end_age_max: Duration::from_secs(10), replicas_min: 3 };
-    let answer = Arc::new(move |request: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
-        let answer = match &request.body {
-            RequestBody::Status => OperatorResponse::Status(Box::new(status.clone())),
-            body => monitor.with(|monitor| monitor.answer(body, &status, NOW, NOW, settings)),
-        };
-        Box::pin(async move { answer })
-    });
-    Site::new(answer, Visitor { person: Person("olga".to_owned()), role: UserRole::Admin }, SiteOptions::default())
+    let status = StatusView {
+        brokers: brokers.collect(),
+        ..StatusView::empty()
+    };
+    let settings = AnswerSettings {
+        log_end_age_max: Duration::from_secs(10),
+        replicas_min: 3,
+    };
+    let answer = Arc::new(
+        move |request: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
+            let answer = match &request.body {
+                RequestBody::Status => OperatorResponse::Status(Box::new(status.clone())),
+                body => monitor.with(|monitor| monitor.answer(body, &status, NOW, NOW, settings)),
+            };
+            Box::pin(async move { answer })
+        },
+    );
+    Site::new(
+        answer,
+        Visitor {
+            person: Person("olga".to_owned()),
+            role: UserRole::Admin,
+        },
+        SiteOptions::default(),
+    )
 }
 
 #[tokio::test]
 async fn pages_stay_small_with_200_brokers_and_200_000_partitions() {
     let site = site(topology(TOPICS));
     let topic = "topic-7".parse().unwrap();
-    for screen in [Screen::Cluster, Screen::Alerts, Screen::Broker(BrokerId(7)), Screen::Topic(topic)] {
-        let Ok(page) = site.show(&screen).await else { panic!("{screen:?} has no answer") };
+    for screen in [
+        Screen::Cluster,
+        Screen::Alerts,
+        Screen::Broker(BrokerId(7)),
+        Screen::Topic(topic),
+    ] {
+        let Ok(page) = site.show(&screen).await else {
+            panic!("{screen:?} has no answer")
+        };
         let html = page.html(None);
-        assert!(html.len() < PAGE_BYTES_MAX, "{screen:?} has {} bytes", html.len());
+        assert!(
+            html.len() < PAGE_BYTES_MAX,
+            "{screen:?} has {} bytes",
+            html.len()
+        );
     }
 }
 
@@ -101,36 +159,54 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
     partition.isr = partition.replicas.iter().copied().collect();
     let site = site(topology);
 
-    let Ok(page) = site.show(&Screen::Cluster).await else { panic!("the page has no answer") };
+    let Ok(page) = site.show(&Screen::Cluster).await else {
+        panic!("the page has no answer")
+    };
     let page = page.html(None);
 
     let shown = |rack: &str| {
         let (_, after) = page.split_once(&format!("Rack {rack}</h2>")).unwrap();
         after.split("</p>").next().unwrap().to_owned()
     };
-    assert!(shown("r1").contains("1 topic depends on it"), "{}", shown("r1"));
+    assert!(
+        shown("r1").contains("1 topic depends on it"),
+        "{}",
+        shown("r1")
+    );
     assert!(shown("r2").contains("Safe to lose"), "{}", shown("r2"));
     assert!(page.contains("fails now, 1 partition of topic-0 has no leader."));
 }
 
 async fn page_at(site: &Site, address: &str) -> String {
-    let screen = Screen::at(&address.parse().unwrap()).unwrap_or_else(|| panic!("{address} is no page"));
-    let Ok(page) = site.show(&screen).await else { panic!("{address} has no answer") };
+    let screen =
+        Screen::at(&address.parse().unwrap()).unwrap_or_else(|| panic!("{address} is no page"));
+    let Ok(page) = site.show(&screen).await else {
+        panic!("{address} has no answer")
+    };
     page.html(None)
 }
 
 fn headline(page: &str) -> &str {
-    page.split_once("</h1>").unwrap().0.rsplit_once('>').unwrap().1
+    page.split_once("</h1>")
+        .unwrap()
+        .0
+        .rsplit_once('>')
+        .unwrap()
+        .1
 }
 
-/// Returns a cluster with 2,000 partitions. 7 of them refuse writes, and `__consumer_offsets` has one replica.
+/// Returns a cluster with 2,000 partitions. 7 of them refuse writes, and `__consumer_offsets` has
+/// one replica.
 fn troubled_site() -> Site {
     let mut topology = topology(40);
     for (_, partition) in topology.partitions.iter_mut().skip(50).take(7) {
         partition.isr = partition.leader.into_iter().collect();
     }
-    *topology.topics.first_entry().unwrap().get_mut() =
-        Topic { name: "__consumer_offsets".to_owned(), internal: true, min_isr: Some(1) };
+    *topology.topics.first_entry().unwrap().get_mut() = Topic {
+        name: "__consumer_offsets".to_owned(),
+        internal: true,
+        min_isr: Some(1),
+    };
     for (_, partition) in topology.partitions.iter_mut().take(50) {
         partition.replicas.truncate(1);
         partition.isr = partition.replicas.iter().copied().collect();
@@ -142,27 +218,54 @@ fn troubled_site() -> Site {
 async fn each_number_leads_to_as_many_partitions() {
     let site = troubled_site();
     let mut links = Vec::new();
-    for address in ["/alerts", "/brokers/b52", "/topics", "/topics/topic-1", "/partitions"] {
+    for address in [
+        "/alerts",
+        "/brokers/b52",
+        "/topics",
+        "/topics/topic-1",
+        "/partitions",
+    ] {
         let page = page_at(&site, address).await;
         let counted = page.split("<a class=\"counted\" href=\"").skip(1).take(3);
-        let counted: Vec<_> = counted.map(|link| link.split_once("</a>").unwrap().0.replace("&amp;", "&")).collect();
+        let counted: Vec<_> = counted
+            .map(|link| link.split_once("</a>").unwrap().0.replace("&amp;", "&"))
+            .collect();
         assert!(!counted.is_empty(), "{address}");
         links.extend(counted);
     }
     for (address, count) in links.iter().map(|link| link.split_once("\">").unwrap()) {
         let page = page_at(&site, address).await;
-        assert!(headline(&page).split(' ').any(|word| word == count), "{address}: {count}, {}", headline(&page));
-        assert_eq!(page.matches("<tr id=\"partition-").count(), count.parse::<usize>().unwrap().min(20), "{address}");
+        assert!(
+            headline(&page).split(' ').any(|word| word == count),
+            "{address}: {count}, {}",
+            headline(&page)
+        );
+        assert_eq!(
+            page.matches("<tr id=\"partition-").count(),
+            count.parse::<usize>().unwrap().min(20),
+            "{address}"
+        );
     }
-    assert!(page_at(&site, "/").await.contains("href=\"/partitions?problem=under_min_isr\">7</a>"));
+    assert!(
+        page_at(&site, "/")
+            .await
+            .contains("href=\"/partitions?problem=under_min_isr\">7</a>")
+    );
 }
 
 #[tokio::test]
 async fn charts_show_what_is_known_and_say_what_is_not() {
     let page = page_at(&troubled_site(), "/brokers/b52").await;
-    assert!(page.contains("Partitions that it leads, b52: now 10, highest 10."), "{page}");
+    assert!(
+        page.contains("Partitions that it leads, b52: now 10, highest 10."),
+        "{page}"
+    );
     assert!(page.contains("Answer time, b52: now not known"), "{page}");
-    assert_eq!(page.matches("<path class=\"line\" d=\"M").count(), 1, "{page}");
+    assert_eq!(
+        page.matches("<path class=\"line\" d=\"M").count(),
+        1,
+        "{page}"
+    );
 }
 
 #[tokio::test]
@@ -174,7 +277,10 @@ async fn search_finds_parts_of_names_and_single_partitions() {
         ("topic-17", "topic-17 accepts writes on all 50 partitions."),
         ("tpoic", "No partition matches “tpoic”."),
     ] {
-        assert_eq!(headline(&page_at(&site, &format!("/partitions?search={text}")).await), expected);
+        assert_eq!(
+            headline(&page_at(&site, &format!("/partitions?search={text}")).await),
+            expected
+        );
     }
 }
 
@@ -183,18 +289,34 @@ async fn advice_is_a_button_for_operators_and_readers_get_no_control() {
     let site = troubled_site();
     let label = "Set the replicas of topic __consumer_offsets to 3</button>";
     assert!(page_at(&site, "/alerts").await.contains(label));
-    let reader = site.seen_by(Visitor { person: Person("rita".to_owned()), role: UserRole::Reader });
-    for address in ["/", "/alerts", "/changes", "/brokers/b7", "/topics/topic-1", "/settings"] {
+    let reader = site.seen_by(Visitor {
+        person: Person("rita".to_owned()),
+        role: UserRole::Reader,
+    });
+    for address in [
+        "/",
+        "/alerts",
+        "/changes",
+        "/brokers/b7",
+        "/topics/topic-1",
+        "/settings",
+    ] {
         let page = page_at(&reader, address).await;
         let buttons = page.matches("<button").count() - page.matches(">Search</button>").count();
         assert_eq!(buttons + page.matches("<select").count(), 0, "{address}");
-        assert_eq!(page.contains("type=\"radio\""), page.contains("<fieldset class=\"choice\" disabled>"), "{address}");
+        assert_eq!(
+            page.contains("type=\"radio\""),
+            page.contains("<fieldset class=\"choice\" disabled>"),
+            "{address}"
+        );
     }
 }
 
 #[tokio::test]
 async fn one_click_approves_only_the_plan_that_was_shown() {
-    let request = ChangeRequest::Drain { broker: BrokerId(1) };
+    let request = ChangeRequest::Drain {
+        broker: BrokerId(1),
+    };
     let plan = |risk| ChangePlan {
         request: request.clone(),
         risk,
@@ -203,25 +325,61 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
-    let status = ChangeStatus::AwaitingApproval { expires_at: LogTime(0), doubt: None };
-    let summary =
-        ChangeSummary { by: Person("olga".to_owned()).into(), status, ..ChangeSummary::sample(request.clone()) };
+    let status = ChangeStatus::AwaitingApproval {
+        expires_at: LogTime(0),
+        doubt: None,
+    };
+    let summary = ChangeSummary {
+        by: Person("olga".to_owned()).into(),
+        status,
+        ..ChangeSummary::sample(request.clone())
+    };
     let recorded = Arc::new(plan(Risk::Costly));
-    let view =
-        ChangeView { summary, plan: recorded, replaces: None, topics: BTreeMap::new(), effect: None, review: None };
-    let seen_with = |risk| fingerprint(&ChangeView { plan: Arc::new(plan(risk)), ..view.clone() });
+    let view = ChangeView {
+        summary,
+        plan: recorded,
+        replaces: None,
+        topics: BTreeMap::new(),
+        effect: None,
+        review: None,
+    };
+    let seen_with = |risk| {
+        fingerprint(&ChangeView {
+            plan: Arc::new(plan(risk)),
+            ..view.clone()
+        })
+    };
     for (seen, expected) in [(Risk::Costly, 1), (Risk::Reversible, 0)] {
         let approvals = Arc::new(Mutex::new(0));
         let (counter, view) = (Arc::clone(&approvals), view.clone());
-        let answer = Arc::new(move |sent: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
-            let approves = matches!(sent.body, RequestBody::Change(ChangeCommand::Approve { .. }));
-            *counter.lock().unwrap() += u32::from(approves);
-            Box::pin(std::future::ready(OperatorResponse::Change(Box::new(view.clone()))))
-        });
-        let visitor = Visitor { person: Person("olga".to_owned()), role: UserRole::Approver };
-        let attempt = Attempt { request: None, seen_plan: Some(seen_with(seen)), back: "/".to_owned() };
+        let answer = Arc::new(
+            move |sent: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
+                let approves = matches!(
+                    sent.body,
+                    RequestBody::Change(ChangeCommand::Approve { .. })
+                );
+                *counter.lock().unwrap() += u32::from(approves);
+                Box::pin(std::future::ready(OperatorResponse::Change(Box::new(
+                    view.clone(),
+                ))))
+            },
+        );
+        let visitor = Visitor {
+            person: Person("olga".to_owned()),
+            role: UserRole::Approver,
+        };
+        let attempt = Attempt {
+            request: None,
+            seen_plan: Some(seen_with(seen)),
+            back: "/".to_owned(),
+        };
         let propose = RequestBody::Change(ChangeCommand::propose(request.clone()));
-        carry_out(&Site::new(answer, visitor, SiteOptions::default()), propose, attempt).await;
+        carry_out(
+            &Site::new(answer, visitor, SiteOptions::default()),
+            propose,
+            attempt,
+        )
+        .await;
         assert_eq!(*approvals.lock().unwrap(), expected, "{seen:?}");
     }
 }

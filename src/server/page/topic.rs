@@ -19,9 +19,21 @@ use tanist_text::render;
 
 const RETENTION_DAYS: [u64; 5] = [1, 3, 7, 14, 30];
 
-pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, PageError> {
-    let query = PartitionQuery { topic: Some(name.clone()), ..partitions::all() };
-    let filter = EventFilter { since: HISTORY, topic: Some(name.clone()), partition: None, broker: None };
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    name: &TopicName,
+) -> Result<Page, PageError> {
+    let query = PartitionQuery {
+        topic: Some(name.clone()),
+        ..partitions::all()
+    };
+    let filter = EventFilter {
+        since: HISTORY,
+        topic: Some(name.clone()),
+        partition: None,
+        broker: None,
+    };
     let (view, changes, capacity, last_hour) = tokio::join!(
         partitions::ask(site, &query),
         site.ask(RequestBody::Events(filter)),
@@ -29,11 +41,16 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
         chart::last_hour(site, TrendQuery::Topic(name.clone())),
     );
     // The largest topics are listed.
-    let topics = if let OperatorResponse::Capacity(view) = capacity { view.topics } else { Vec::new() };
+    let topics = if let OperatorResponse::Capacity(view) = capacity {
+        view.topics
+    } else {
+        Vec::new()
+    };
     let size = topics.iter().find(|topic| topic.name == name.text());
     let view = view?;
     let (sign, headline, more) = verdict(name, &view, status);
-    let show = html! { @if sign == Sign::Bad { a.button href="#partitions" { "Show the partitions" } } };
+    let show =
+        html! { @if sign == Sign::Bad { a.button href="#partitions" { "Show the partitions" } } };
     let parts = vec![
         parts::verdict_with(sign, &headline, &html! { (more) }, &show),
         last_hour,
@@ -41,39 +58,79 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
         change(name, &view, &site.visitor),
         partitions::list(&query, &view, status),
         html! { section.part id="size" { @if let Some(size) = size { (facts(size)) } } },
-        history("Leaders, replicas and settings in the last 7 days.", &changes),
+        history(
+            "Leaders, replicas and settings in the last 7 days.",
+            &changes,
+        ),
     ];
-    Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts })
+    Ok(Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Cluster,
+        parts,
+    })
 }
 
 /// Searches for the name if no topic has it. It may be a partition, or a part of a name.
-pub(super) async fn page_or_search(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, PageError> {
+pub(super) async fn page_or_search(
+    site: &Site,
+    status: &StatusView,
+    name: &TopicName,
+) -> Result<Page, PageError> {
     match page(site, status, name).await {
         Err(PageError::Unanswered(answer)) if matches!(*answer, OperatorResponse::NotFound(_)) => {
-            partitions::page(site, status, &partitions::only(|filter| filter.search = Some(name.clone()))).await
+            partitions::page(
+                site,
+                status,
+                &partitions::only(|filter| filter.search = Some(name.clone())),
+            )
+            .await
         }
         page => page,
     }
 }
 
-fn verdict(name: &TopicName, view: &PartitionsView, status: &StatusView) -> (Sign, String, &'static str) {
+fn verdict(
+    name: &TopicName,
+    view: &PartitionsView,
+    status: &StatusView,
+) -> (Sign, String, &'static str) {
     let counts = view.counts;
-    let stopped: u32 = status.impacts.iter().filter_map(|impact| impact.topics.get(name.text())).sum();
+    let stopped: u32 = status
+        .impacts
+        .iter()
+        .filter_map(|impact| impact.topics.get(name.text()))
+        .sum();
     if 0 < stopped {
-        let headline = format!("{name} refuses writes on {stopped} of {} partitions.", counts.partitions);
+        let headline = format!(
+            "{name} refuses writes on {stopped} of {} partitions.",
+            counts.partitions
+        );
         return (Sign::Bad, headline, "The page Cluster names the cause.");
     }
     let headline = match counts.partitions {
         1 => format!("{name} accepts writes on its only partition."),
         all => format!("{name} accepts writes on all {all} partitions."),
     };
-    let is_known = view.partitions.iter().all(|partition| partition.min_isr.is_some());
+    let is_known = view
+        .partitions
+        .iter()
+        .all(|partition| partition.min_isr.is_some());
     match counts.at_min_isr {
-        0 if !is_known => {
-            (Sign::Good, headline, "Tanist may not read min.insync.replicas, so it cannot say what comes next.")
-        }
-        0 => (Sign::Good, headline, "It survives the loss of any single broker."),
-        _ => (Sign::Warning, headline, "If one more replica fails, some partitions refuse writes with acks=all."),
+        0 if !is_known => (
+            Sign::Good,
+            headline,
+            "Tanist may not read min.insync.replicas, so it cannot say what comes next.",
+        ),
+        0 => (
+            Sign::Good,
+            headline,
+            "It survives the loss of any single broker.",
+        ),
+        _ => (
+            Sign::Warning,
+            headline,
+            "If one more replica fails, some partitions refuse writes with acks=all.",
+        ),
     }
 }
 
@@ -91,14 +148,26 @@ fn facts(topic: &TopicSize) -> Markup {
 
 /// Forms that plan the usual changes.
 fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup {
-    let replicas = view.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
+    let replicas = view
+        .partitions
+        .iter()
+        .map(|partition| partition.replicas.len())
+        .min()
+        .unwrap_or(1);
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
     // The plan warns that consumer groups and transactions depend on such a topic.
     let internal = name.looks_internal();
     let plan = |request| RequestBody::Change(ChangeCommand::preview(request));
-    let factor = plan(ChangeRequest::Replicas { topic: name.clone(), count: replicas, internal });
+    let factor = plan(ChangeRequest::Replicas {
+        topic: name.clone(),
+        count: replicas,
+        internal,
+    });
     let total = PartitionCount::To(view.counts.partitions);
-    let partitions = plan(ChangeRequest::Partitions { topic: name.clone(), count: total });
+    let partitions = plan(ChangeRequest::Partitions {
+        topic: name.clone(),
+        count: total,
+    });
     let retention = plan(ChangeRequest::Setting {
         topic: name.clone(),
         name: "retention.ms".to_owned(),
@@ -122,7 +191,9 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
             (row("Replicas", "How many brokers have a copy of each record.", &factor, &html! {
                 input name="/change/preview/request/replicas/count" aria-label="Replicas" value=(replicas) inputmode="numeric" size="4";
             }))
-            @if !internal { (row("Partitions", "Kafka can add partitions, but cannot remove them. Records with the same key may then go to another one.",
+            @if !internal { (row("Partitions",
+                "Kafka can add partitions, but cannot remove them. Records with the same key may \
+                 then go to another one.",
                 &partitions, &html! {
                 input name="/change/preview/request/partitions/count/to" aria-label="Partitions in total" value=(view.counts.partitions)
                     inputmode="numeric" size="4";

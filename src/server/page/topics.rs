@@ -19,8 +19,14 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
     let (headline, more) = if view.disks.is_empty() {
-        let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
-        (format!("The cluster has {}.", render::count_text(count, "topic")), Text::default())
+        let count = view
+            .topics
+            .len()
+            .saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
+        (
+            format!("The cluster has {}.", render::count_text(count, "topic")),
+            Text::default(),
+        )
     } else {
         parts::first_sentence(&render::capacity_headline(&view))
     };
@@ -34,7 +40,11 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
         html! { section.part id="topics" { (topics(&view)) } },
         disks(&view.disks),
     ];
-    Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Topics, parts })
+    Ok(Page {
+        title: headline.trim_end_matches('.').to_owned(),
+        tab: Tab::Topics,
+        parts,
+    })
 }
 
 fn topics(view: &CapacityView) -> Markup {

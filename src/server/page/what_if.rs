@@ -13,7 +13,9 @@ use super::site::{Page, PageError, Site, parameter};
 use crate::server::access::Visitor;
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::ids::Rack;
-use tanist_model::operator::dry_run::{BrokerFate, BrokerForecast, SingleFailuresView, WhatIf, WhatIfView};
+use tanist_model::operator::dry_run::{
+    BrokerFate, BrokerForecast, SingleFailuresView, WhatIf, WhatIfView,
+};
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody};
@@ -26,14 +28,25 @@ const ROWS_MAX: usize = 30;
 /// Reads an address such as `/whatif?what=b1,rack:a&how=hang`.
 pub(super) fn question_at(uri: &Uri) -> Option<WhatIf> {
     let what = parameter(uri, "what").unwrap_or_default();
-    let failed = what.split_terminator(',').map(|target| target.parse().ok()).collect::<Option<_>>()?;
-    let fault =
-        parameter(uri, "how").map_or(Ok(BrokerFailure::Crash), |how| BrokerFailure::from_str(&how, true)).ok()?;
-    Some(WhatIf { failed, fault, ..WhatIf::default() })
+    let failed = what
+        .split_terminator(',')
+        .map(|target| target.parse().ok())
+        .collect::<Option<_>>()?;
+    let fault = parameter(uri, "how")
+        .map_or(Ok(BrokerFailure::Crash), |how| {
+            BrokerFailure::from_str(&how, true)
+        })
+        .ok()?;
+    Some(WhatIf {
+        failed,
+        fault,
+        ..WhatIf::default()
+    })
 }
 
 pub(super) fn address(question: &WhatIf) -> String {
-    let what: String = form_urlencoded::byte_serialize(targets_value(&question.failed).as_bytes()).collect();
+    let what: String =
+        form_urlencoded::byte_serialize(targets_value(&question.failed).as_bytes()).collect();
     format!("/whatif?what={what}&how={}", question.fault.word())
 }
 
@@ -43,27 +56,55 @@ pub(super) fn link(failed: &BTreeSet<FailureTarget>, label: &str) -> Markup {
 }
 
 fn targets_value(failed: &BTreeSet<FailureTarget>) -> String {
-    failed.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    failed
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
-pub(super) async fn page(site: &Site, status: &StatusView, question: &WhatIf) -> Result<Page, PageError> {
+pub(super) async fn page(
+    site: &Site,
+    status: &StatusView,
+    question: &WhatIf,
+) -> Result<Page, PageError> {
     let (title, mut parts) = match site.ask(RequestBody::WhatIf(question.clone())).await {
         OperatorResponse::WhatIf(view) => (
-            format!("What if {}?", text::failure_text(&view.expected().failed, view.fault)),
+            format!(
+                "What if {}?",
+                text::failure_text(&view.expected().failed, view.fault)
+            ),
             forecast(&view, &site.visitor),
         ),
-        OperatorResponse::SingleFailures(view) => ("What if".to_owned(), single_failures(&view, &site.visitor)),
+        OperatorResponse::SingleFailures(view) => {
+            ("What if".to_owned(), single_failures(&view, &site.visitor))
+        }
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
     parts.insert(0, form(question, status));
-    Ok(Page { title, tab: Tab::WhatIf, parts })
+    Ok(Page {
+        title,
+        tab: Tab::WhatIf,
+        parts,
+    })
 }
 
 /// The question as a sentence.
 fn form(question: &WhatIf, status: &StatusView) -> Markup {
-    let racks = status.brokers.iter().filter_map(|broker| broker.rack.clone()).map(FailureTarget::Rack);
-    let brokers = status.brokers.iter().map(|broker| FailureTarget::Broker(broker.id));
-    let singles = racks.collect::<BTreeSet<_>>().into_iter().chain(brokers).map(|target| BTreeSet::from([target]));
+    let racks = status
+        .brokers
+        .iter()
+        .filter_map(|broker| broker.rack.clone())
+        .map(FailureTarget::Rack);
+    let brokers = status
+        .brokers
+        .iter()
+        .map(|broker| FailureTarget::Broker(broker.id));
+    let singles = racks
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .chain(brokers)
+        .map(|target| BTreeSet::from([target]));
     let mut choices: Vec<BTreeSet<FailureTarget>> = singles.collect();
     if !question.failed.is_empty() && !choices.contains(&question.failed) {
         choices.insert(0, question.failed.clone());
@@ -95,12 +136,19 @@ fn sign(is_safe: bool, stops_writes: bool) -> Sign {
 
 fn forecast(view: &WhatIfView, visitor: &Visitor) -> Vec<Markup> {
     let more = with_controls(&Text::join(text::explanation(view), " "), visitor);
-    let verdict = parts::verdict(sign(view.is_safe(), view.expected().stops_writes()), &text::headline(view), &more);
+    let verdict = parts::verdict(
+        sign(view.is_safe(), view.expected().stops_writes()),
+        &text::headline(view),
+        &more,
+    );
     if view.decisions.is_empty() {
         return vec![verdict];
     }
     let stopped = text::stopped_rows(view.expected());
-    let all = address(&WhatIf { fault: view.fault, ..WhatIf::default() });
+    let all = address(&WhatIf {
+        fault: view.fault,
+        ..WhatIf::default()
+    });
     vec![
         verdict,
         levels(view),
@@ -130,7 +178,11 @@ fn single_failures(view: &SingleFailuresView, visitor: &Visitor) -> Vec<Markup> 
     let stops_writes = view.failures.iter().any(|failure| failure.stops_writes());
     let warnings = with_controls(&Text::join(text::basis_warnings(&view.basis), " "), visitor);
     vec![
-        parts::verdict(sign(view.is_safe(), stops_writes), &text::failures_headline(view), &warnings),
+        parts::verdict(
+            sign(view.is_safe(), stops_writes),
+            &text::failures_headline(view),
+            &warnings,
+        ),
         html! { section.part id="failures" {
             (parts::heading("Every single failure, the worst first", "The times say how long other writes wait."))
             table.table {
@@ -180,7 +232,11 @@ fn levels(view: &WhatIfView) -> Markup {
     for broker in &view.brokers {
         racks.entry(broker.rack.as_ref()).or_default().push(broker);
     }
-    let most = view.brokers.iter().map(|broker| broker.now.partitions.max(broker.with_tanist.partitions)).max();
+    let most = view
+        .brokers
+        .iter()
+        .map(|broker| broker.now.partitions.max(broker.with_tanist.partitions))
+        .max();
     let key = |class: &str, label: &str| {
         html! { li { svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} } " " (label) } }
     };
@@ -199,8 +255,14 @@ fn levels(view: &WhatIfView) -> Markup {
 }
 
 fn rack_change(brokers: &[&BrokerForecast]) -> String {
-    let now: u64 = brokers.iter().map(|broker| u64::from(broker.now.partitions)).sum();
-    let then: u64 = brokers.iter().map(|broker| u64::from(broker.with_tanist.partitions)).sum();
+    let now: u64 = brokers
+        .iter()
+        .map(|broker| u64::from(broker.now.partitions))
+        .sum();
+    let then: u64 = brokers
+        .iter()
+        .map(|broker| u64::from(broker.with_tanist.partitions))
+        .sum();
     let leaders = render::count_text(now.abs_diff(then), "leader");
     match then.cmp(&now) {
         std::cmp::Ordering::Less => format!("loses {leaders}"),
@@ -211,7 +273,14 @@ fn rack_change(brokers: &[&BrokerForecast]) -> String {
 
 /// A full bar stands for `most` partitions.
 fn level(broker: &BrokerForecast, most: u32) -> Markup {
-    let percent = |partitions: u32| format!("{}%", (u64::from(partitions) * 100).checked_div(most.into()).unwrap_or(0));
+    let percent = |partitions: u32| {
+        format!(
+            "{}%",
+            (u64::from(partitions) * 100)
+                .checked_div(most.into())
+                .unwrap_or(0)
+        )
+    };
     let (now, then) = (broker.now.partitions, broker.with_tanist.partitions);
     html! { li {
         b { (broker_link(broker.broker)) }

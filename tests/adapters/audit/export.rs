@@ -1,5 +1,6 @@
-//! Checks exports with two verifiers: Tanist's own and `tests/verify_audit.py`, which was written only from the
-//! documented format. Both must accept good exports and name the same record in manipulated ones.
+//! Checks exports with two verifiers: Tanist's own and `tests/verify_audit.py`, which was written
+//! only from the documented format. Both must accept good exports and name the same record in
+//! manipulated ones.
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -17,8 +18,14 @@ fn export() -> String {
     run(async {
         let dir = tempfile::tempdir().expect("a folder");
         let (store, _) = open(dir.path(), ChainHead::GENESIS).await.expect("opened");
-        store.append(after(ChainHead::GENESIS, RECORDS)).await.expect("appended");
-        assert_eq!(store.verify().await, Ok(ChainCheck::Intact(head_of(RECORDS))));
+        store
+            .append(after(ChainHead::GENESIS, RECORDS))
+            .await
+            .expect("appended");
+        assert_eq!(
+            store.verify().await,
+            Ok(ChainCheck::Intact(head_of(RECORDS)))
+        );
         let (mut export, mut bytes) = (store.export(ChainHead::GENESIS), Vec::new());
         while let Some(block) = export.next().await.expect("a block") {
             bytes.extend_from_slice(&block);
@@ -31,12 +38,15 @@ fn export() -> String {
 /// Runs the Python verifier and returns its exit status and output.
 fn run_python(file: &Path, head: Option<ChainHead>) -> (Option<i32>, String) {
     let mut verifier = Command::new("python3");
-    verifier.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/verify_audit.py")).arg(file);
+    verifier
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/verify_audit.py"))
+        .arg(file);
     if let Some(head) = head {
         verifier.arg("--head").arg(head.to_string());
     }
     let output = verifier.output().expect("python3 is installed");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let text = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
     (output.status.code(), text)
 }
 
@@ -51,9 +61,16 @@ fn check(text: &str, head: Option<ChainHead>, expected: Result<&str, &str>) {
         Ok(text) => (text, 0, true),
         Err(text) => (text, 1, false),
     };
-    assert_eq!((status, rust.is_good()), (Some(code), good), "Python: {python}Rust: {rust}");
+    assert_eq!(
+        (status, rust.is_good()),
+        (Some(code), good),
+        "Python: {python}Rust: {rust}"
+    );
     assert!(python.contains(text), "Python: {python}, expected {text}");
-    assert!(rust.to_string().contains(text), "Rust: {rust}, expected {text}");
+    assert!(
+        rust.to_string().contains(text),
+        "Rust: {rust}, expected {text}"
+    );
 }
 
 fn edit(text: &str, change: impl FnOnce(&mut Vec<String>)) -> String {
@@ -73,21 +90,60 @@ fn good_export_is_accepted_by_both_verifiers() {
 #[test]
 fn manipulated_record_is_named_by_both_verifiers() {
     let text = export();
-    check(&edit(&text, |lines| lines[41] = lines[41].replacen("h", "i", 30)), None, Err("record 41 "));
     check(
-        &edit(&text, |lines| lines[41] = lines[41].replace("\"n\":41", "\"n\":14")),
+        &edit(&text, |lines| lines[41] = lines[41].replacen("h", "i", 30)),
+        None,
+        Err("record 41 "),
+    );
+    check(
+        &edit(&text, |lines| {
+            lines[41] = lines[41].replace("\"n\":41", "\"n\":14")
+        }),
         None,
         Err("record 41 was changed"),
     );
-    check(&edit(&text, |lines| drop(lines.remove(41))), None, Err("record 41 was dropped"));
-    check(&edit(&text, |lines| drop(lines.remove(1))), None, Err("record 1 was dropped"));
-    check(&edit(&text, |lines| lines.swap(41, 42)), None, Err("record 41 was re-ordered"));
-    check(&edit(&text, |lines| lines.insert(41, lines[30].clone())), None, Err("record 30 was inserted"));
-    let twin = |lines: &mut Vec<String>| lines.insert(41, lines[41].replace("\"n\":41", "\"n\":14"));
+    check(
+        &edit(&text, |lines| drop(lines.remove(41))),
+        None,
+        Err("record 41 was dropped"),
+    );
+    check(
+        &edit(&text, |lines| drop(lines.remove(1))),
+        None,
+        Err("record 1 was dropped"),
+    );
+    check(
+        &edit(&text, |lines| lines.swap(41, 42)),
+        None,
+        Err("record 41 was re-ordered"),
+    );
+    check(
+        &edit(&text, |lines| lines.insert(41, lines[30].clone())),
+        None,
+        Err("record 30 was inserted"),
+    );
+    let twin =
+        |lines: &mut Vec<String>| lines.insert(41, lines[41].replace("\"n\":41", "\"n\":14"));
     check(&edit(&text, twin), None, Err("record 41 was inserted"));
-    check(&edit(&text, |lines| lines[41] = lines[41].replace(",\"n\"", ", \"n\"")), None, Err("record 41 "));
-    check(&edit(&text, |lines| lines[41].truncate(150)), None, Err("record 41 "));
-    check(&edit(&text, |lines| lines[0] = lines[0].replace("audit-1", "audit-9")), None, Err("not an audit export"));
+    check(
+        &edit(&text, |lines| {
+            lines[41] = lines[41].replace(",\"n\"", ", \"n\"")
+        }),
+        None,
+        Err("record 41 "),
+    );
+    check(
+        &edit(&text, |lines| lines[41].truncate(150)),
+        None,
+        Err("record 41 "),
+    );
+    check(
+        &edit(&text, |lines| {
+            lines[0] = lines[0].replace("audit-1", "audit-9")
+        }),
+        None,
+        Err("not an audit export"),
+    );
 }
 
 #[test]
@@ -95,7 +151,11 @@ fn missing_tail_is_only_detected_with_a_head() {
     let text = export();
     let truncated = edit(&text, |lines| lines.truncate(113));
     check(&truncated, None, Ok("112 records"));
-    check(&truncated, Some(head_of(RECORDS)), Err("record 113 was dropped, the last 8 records are missing"));
+    check(
+        &truncated,
+        Some(head_of(RECORDS)),
+        Err("record 113 was dropped, the last 8 records are missing"),
+    );
     let mut forged = head_of(100);
     forged.hash.0[9] ^= 1;
     check(&text, Some(forged), Err("record 100"));
@@ -108,7 +168,10 @@ fn export_can_start_after_any_record() {
     let text = run(async {
         let dir = tempfile::tempdir().expect("a folder");
         let (store, _) = open(dir.path(), ChainHead::GENESIS).await.expect("opened");
-        store.append(after(ChainHead::GENESIS, RECORDS)).await.expect("appended");
+        store
+            .append(after(ChainHead::GENESIS, RECORDS))
+            .await
+            .expect("appended");
         let (mut export, mut bytes) = (store.export(head_of(100)), Vec::new());
         while let Some(block) = export.next().await.expect("a block") {
             bytes.extend_from_slice(&block);
@@ -116,5 +179,9 @@ fn export_can_start_after_any_record() {
         String::from_utf8(bytes).expect("utf-8")
     });
     check(&text, Some(head_of(RECORDS)), Ok("20 records"));
-    check(&edit(&text, |lines| drop(lines.remove(1))), None, Err("record 101 was dropped"));
+    check(
+        &edit(&text, |lines| drop(lines.remove(1))),
+        None,
+        Err("record 101 was dropped"),
+    );
 }

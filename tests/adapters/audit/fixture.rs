@@ -7,30 +7,43 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tanist::adapters::store::audit::{
-    AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit,
+    AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore,
+    PageLimit,
 };
 use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::ids::{
+    BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId,
+};
 use tanist_model::time::LogTime;
 
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime").block_on(test)
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .expect("a runtime")
+        .block_on(test)
 }
 
 pub(crate) fn options(dir: &Path) -> AuditOptions {
     AuditOptions {
         dir: dir.to_owned(),
-        identity: Identity { node: NodeId(1), cluster: ClusterId("cluster-1".to_owned()) },
+        identity: Identity {
+            node: NodeId(1),
+            cluster: ClusterId("cluster-1".to_owned()),
+        },
         answer_within: Duration::from_secs(60),
     }
 }
 
-pub(crate) async fn open(dir: &Path, expected: ChainHead) -> Result<(AuditStore, OpenedStore), OpenError> {
+pub(crate) async fn open(
+    dir: &Path,
+    expected: ChainHead,
+) -> Result<(AuditStore, OpenedStore), OpenError> {
     AuditStore::open(options(dir), expected).await
 }
 
-/// Returns the bytes of record `n`. Most have about 1 KiB. Every 40th is longer than one piece, every 97th longer than
-/// one Raft entry, and record 389 longer than one batch.
+/// Returns the bytes of record `n`. Most have about 1 KiB. Every 40th is longer than one piece,
+/// every 97th longer than one Raft entry, and record 389 longer than one batch.
 pub(crate) fn bytes(n: u64) -> Vec<u8> {
     let length = match n {
         389 => 700_000,
@@ -64,7 +77,14 @@ pub(crate) fn after(head: ChainHead, last: u64) -> Vec<NewRecord> {
         .map(|n| {
             let bytes = bytes(n);
             head = head.extend(&bytes);
-            NewRecord { link: ChainedRecord { index: head.index, bytes, hash: head.hash }, keys: keys(n) }
+            NewRecord {
+                link: ChainedRecord {
+                    index: head.index,
+                    bytes,
+                    hash: head.hash,
+                },
+                keys: keys(n),
+            }
         })
         .collect()
 }
@@ -77,7 +97,10 @@ pub(crate) async fn all(store: &AuditStore) -> Vec<ChainedRecord> {
     let mut links: Vec<ChainedRecord> = Vec::new();
     loop {
         let from = RecordIndex(u64::try_from(links.len()).expect("few") + 1);
-        let page = store.find(AuditQuery::range(from, PageLimit::MAX)).await.expect("a page");
+        let page = store
+            .find(AuditQuery::range(from, PageLimit::MAX))
+            .await
+            .expect("a page");
         links.extend(page.links);
         if !page.more {
             return links;
@@ -88,7 +111,10 @@ pub(crate) async fn all(store: &AuditStore) -> Vec<ChainedRecord> {
 /// Creates a store with records 1 to `records`, syncs and closes it.
 pub(crate) async fn make(dir: &Path, records: u64) -> ChainHead {
     let (store, _) = open(dir, ChainHead::GENESIS).await.expect("a new store");
-    store.append(after(ChainHead::GENESIS, records)).await.expect("appended");
+    store
+        .append(after(ChainHead::GENESIS, records))
+        .await
+        .expect("appended");
     let head = store.checkpoint().await.expect("on the disk");
     store.close().await.expect("closed");
     head
@@ -108,9 +134,18 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 pub(crate) fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("an entry").path());
-    let name = |path: &PathBuf| path.file_name().expect("a name").to_string_lossy().into_owned();
-    let mut paths: Vec<PathBuf> = entries.filter(|path| path.is_file() && matches(&name(path))).collect();
+    let entries = fs::read_dir(dir)
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").path());
+    let name = |path: &PathBuf| {
+        path.file_name()
+            .expect("a name")
+            .to_string_lossy()
+            .into_owned()
+    };
+    let mut paths: Vec<PathBuf> = entries
+        .filter(|path| path.is_file() && matches(&name(path)))
+        .collect();
     paths.sort();
     paths
 }

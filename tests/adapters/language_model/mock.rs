@@ -1,5 +1,6 @@
-//! A mock of a language model server that misbehaves: refuses, hangs, drips, floods, lies. One thread of TCP per
-//! connection, HTTP written by hand, so that nothing corrects what a test wants to be wrong.
+//! A mock of a language model server that misbehaves: refuses, hangs, drips, floods, lies. One
+//! thread of TCP per connection, HTTP written by hand, so that nothing corrects what a test wants
+//! to be wrong.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -28,20 +29,31 @@ pub(crate) enum Manner {
 
 /// Returns a completion whose model said this.
 pub(crate) fn said(content: &str) -> Manner {
-    completion(json!([{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": content}}]))
+    completion(
+        json!([{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": content}}]),
+    )
 }
 
 /// Returns a completion with these choices.
 pub(crate) fn completion(choices: Value) -> Manner {
     let usage = json!({"prompt_tokens": 700, "completion_tokens": 90, "total_tokens": 790});
-    body(&json!({"id": "x", "object": "chat.completion", "choices": choices, "usage": usage}).to_string())
+    body(
+        &json!({"id": "x", "object": "chat.completion", "choices": choices, "usage": usage})
+            .to_string(),
+    )
 }
 
 /// Returns a streamed completion with these parts of a message.
 pub(crate) fn streamed(parts: &[Value]) -> Manner {
-    let events: String =
-        parts.iter().map(|part| format!("data: {}\n\n", json!({"choices": [{"delta": part}]}))).collect();
-    Manner::Says("200 OK", "content-type: text/event-stream\r\n".to_owned(), events + "data: [DONE]\n\n")
+    let events: String = parts
+        .iter()
+        .map(|part| format!("data: {}\n\n", json!({"choices": [{"delta": part}]})))
+        .collect();
+    Manner::Says(
+        "200 OK",
+        "content-type: text/event-stream\r\n".to_owned(),
+        events + "data: [DONE]\n\n",
+    )
 }
 
 /// Returns a 200 with this body.
@@ -51,7 +63,11 @@ pub(crate) fn body(text: &str) -> Manner {
 
 /// Returns an error status with a body that must never be repeated anywhere.
 pub(crate) fn status(line: &'static str, headers: &str) -> Manner {
-    Manner::Says(line, headers.to_owned(), json!({"error": {"message": "SERVER-WORDS", "code": 7}}).to_string())
+    Manner::Says(
+        line,
+        headers.to_owned(),
+        json!({"error": {"message": "SERVER-WORDS", "code": 7}}).to_string(),
+    )
 }
 
 /// A running server; it ends with the test's runtime.
@@ -113,13 +129,20 @@ async fn serve(
     match manner {
         Manner::Says(status, headers, body) => {
             let length = body.len();
-            let text =
-                format!("HTTP/1.1 {status}\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}");
+            let text = format!(
+                "HTTP/1.1 {status}\r\n\
+                 {headers}content-length: {length}\r\n\
+                 connection: close\r\n\
+                 \r\n\
+                 {body}"
+            );
             stream.write_all(text.as_bytes()).await?;
         }
         Manner::Hangs => std::future::pending::<()>().await,
         Manner::Drips => {
-            stream.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await?;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")
+                .await?;
             loop {
                 stream.write_all(b"1\r\n \r\n").await?;
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -132,17 +155,28 @@ async fn serve(
             } else {
                 "transfer-encoding: chunked".into()
             };
-            stream.write_all(format!("HTTP/1.1 200 OK\r\n{length}\r\n\r\n").as_bytes()).await?;
+            stream
+                .write_all(format!("HTTP/1.1 200 OK\r\n{length}\r\n\r\n").as_bytes())
+                .await?;
             let mut piece = vec![b' '; 1 << 20];
             if !announced {
-                piece = [format!("{:x}\r\n", piece.len()).into_bytes(), piece, b"\r\n".to_vec()].concat();
+                piece = [
+                    format!("{:x}\r\n", piece.len()).into_bytes(),
+                    piece,
+                    b"\r\n".to_vec(),
+                ]
+                .concat();
             }
             for _ in 0..MEGABYTES {
                 stream.write_all(&piece).await?;
                 seen.bytes_sent.fetch_add(piece.len(), Ordering::SeqCst);
             }
         }
-        Manner::Breaks => stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 500\r\n\r\n{\"choices\":[").await?,
+        Manner::Breaks => {
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 500\r\n\r\n{\"choices\":[")
+                .await?
+        }
         Manner::Closes => {}
     }
     stream.shutdown().await
@@ -155,11 +189,21 @@ async fn read_request(stream: &mut TcpStream) -> std::io::Result<(String, Value)
         let read = stream.read(&mut piece).await?;
         bytes.extend_from_slice(&piece[..read]);
         let text = String::from_utf8_lossy(&bytes);
-        let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
-        let length =
-            head.lines().find_map(|line| line.to_lowercase().strip_prefix("content-length:")?.trim().parse().ok());
+        let Some((head, body)) = text.split_once("\r\n\r\n") else {
+            continue;
+        };
+        let length = head.lines().find_map(|line| {
+            line.to_lowercase()
+                .strip_prefix("content-length:")?
+                .trim()
+                .parse()
+                .ok()
+        });
         if length.unwrap_or(0) <= body.len() || read == 0 {
-            return Ok((head.to_lowercase(), serde_json::from_str(body).unwrap_or(Value::Null)));
+            return Ok((
+                head.to_lowercase(),
+                serde_json::from_str(body).unwrap_or(Value::Null),
+            ));
         }
     }
 }

@@ -19,7 +19,8 @@ use crate::skip::skip;
 async fn alertmanager(people: &Server) -> Option<Alertmanager> {
     let folder = tempfile::tempdir().unwrap();
     let config = format!(
-        "route: {{ receiver: people, group_by: ['...'], group_wait: 100ms, group_interval: 200ms }}\n\
+        "route: {{ receiver: people, group_by: ['...'], group_wait: 100ms, group_interval: 200ms \
+         }}\n\
          receivers: [{{ name: people, webhook_configs: [{{ url: '{}' }}] }}]\n",
         people.url
     );
@@ -37,11 +38,21 @@ async fn alertmanager(people: &Server) -> Option<Alertmanager> {
 /// Returns the broker and the end of each silence that is in force.
 async fn active_silences(alertmanager: &Alertmanager) -> Vec<(String, jiff::Timestamp)> {
     let all = alertmanager.get("silences").await;
-    let active = all.as_array().unwrap().iter().filter(|silence| silence["status"]["state"] != "expired");
+    let active = all
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|silence| silence["status"]["state"] != "expired");
     let one = |silence: &Json| {
         let matchers = silence["matchers"].as_array().unwrap();
-        let broker = matchers.iter().find(|matcher| matcher["name"] == "broker").unwrap();
-        (broker["value"].as_str().unwrap().to_owned(), silence["endsAt"].as_str().unwrap().parse().unwrap())
+        let broker = matchers
+            .iter()
+            .find(|matcher| matcher["name"] == "broker")
+            .unwrap();
+        (
+            broker["value"].as_str().unwrap().to_owned(),
+            silence["endsAt"].as_str().unwrap().parse().unwrap(),
+        )
     };
     let mut silences: Vec<_> = active.map(one).collect();
     silences.sort();
@@ -50,13 +61,19 @@ async fn active_silences(alertmanager: &Alertmanager) -> Vec<(String, jiff::Time
 
 /// Returns the status, the severity and the summary of each alert that people got to know.
 fn told(received: &[Received]) -> Vec<String> {
-    let alerts = received.iter().flat_map(|request| request.body["alerts"].as_array().unwrap().clone());
+    let alerts = received
+        .iter()
+        .flat_map(|request| request.body["alerts"].as_array().unwrap().clone());
     let text = |alert: Json| {
         assert_eq!(alert["labels"]["alertname"], "TanistIncident");
         assert_eq!(alert["labels"]["cluster"], "orders-eu");
         let field = |value: &Json| value.as_str().unwrap().to_owned();
         let severity = field(&alert["labels"]["severity"]);
-        format!("{} {severity}: {}", field(&alert["status"]), field(&alert["annotations"]["summary"]))
+        format!(
+            "{} {severity}: {}",
+            field(&alert["status"]),
+            field(&alert["annotations"]["summary"])
+        )
     };
     alerts.map(text).collect()
 }
@@ -64,14 +81,22 @@ fn told(received: &[Received]) -> Vec<String> {
 #[tokio::test]
 async fn alertmanager_tells_people_about_each_level_and_the_end() {
     let people = Server::start(|_, _| OK).await;
-    let Some(alertmanager) = alertmanager(&people).await else { return };
+    let Some(alertmanager) = alertmanager(&people).await else {
+        return;
+    };
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
-    let kind = ReceiverKind::Alertmanager { url: alertmanager.url.clone(), authorization_file: None };
+    let kind = ReceiverKind::Alertmanager {
+        url: alertmanager.url.clone(),
+        authorization_file: None,
+    };
     let receiver = receiver("Alertmanager", AlertLevel::Information, kind);
     let node = Node::start(1, vec![receiver.clone()], file.clone()).await;
     node.send(&[crash(AlertLevel::Ticket, "b2 crashed")]);
-    assert_eq!(told(&people.wait_for(1).await), ["firing warning: b2 crashed"]);
+    assert_eq!(
+        told(&people.wait_for(1).await),
+        ["firing warning: b2 crashed"]
+    );
     node.send(&[crash(AlertLevel::Page, "3 partitions have no leader")]);
     people.wait_for(3).await;
     let mut changes = told(&people.settled().await);
@@ -82,29 +107,47 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
         "resolved warning: 3 partitions have no leader",
     ];
     assert_eq!(changes, expected);
-    assert!(node.notifier.problems.borrow().is_empty(), "{:?}", node.notifier.problems.borrow());
+    assert!(
+        node.notifier.problems.borrow().is_empty(),
+        "{:?}",
+        node.notifier.problems.borrow()
+    );
     drop(node);
 
     // A short alert stays open for two minutes. Pretend that this one has been open for longer.
     let mut stored: Json = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
-    stored["alerts"]["inc-17"]["deliveries"]["Alertmanager"]["opened_wall_ms"] = SINCE_WALL_MS.into();
+    stored["alerts"]["inc-17"]["deliveries"]["Alertmanager"]["opened_wall_ms"] =
+        SINCE_WALL_MS.into();
     std::fs::write(&file, stored.to_string()).unwrap();
     let node = Node::start(1, vec![receiver.clone()], file).await;
     node.send(&[]);
     let is_told = |text: &str| told(&people.received()).iter().any(|line| line == text);
-    wait_until("the end", || is_told("resolved critical: 3 partitions have no leader")).await;
+    wait_until("the end", || {
+        is_told("resolved critical: 3 partitions have no leader")
+    })
+    .await;
 
-    let sample = Notification { key: "test".to_owned(), ..crash(AlertLevel::Information, "This is a test") };
-    send_sample(&receiver, "orders-eu", None, sample).await.unwrap();
+    let sample = Notification {
+        key: "test".to_owned(),
+        ..crash(AlertLevel::Information, "This is a test")
+    };
+    send_sample(&receiver, "orders-eu", None, sample)
+        .await
+        .unwrap();
     wait_until("the sample", || is_told("firing info: This is a test")).await;
 }
 
 #[tokio::test]
 async fn maintenance_silences_the_alerts_of_the_broker() {
     let people = Server::start(|_, _| OK).await;
-    let Some(alertmanager) = alertmanager(&people).await else { return };
+    let Some(alertmanager) = alertmanager(&people).await else {
+        return;
+    };
     let folder = tempfile::tempdir().unwrap();
-    let kind = ReceiverKind::Alertmanager { url: alertmanager.url.clone(), authorization_file: None };
+    let kind = ReceiverKind::Alertmanager {
+        url: alertmanager.url.clone(),
+        authorization_file: None,
+    };
     let receiver = receiver("Alertmanager", AlertLevel::Information, kind);
     let node = Node::start(1, vec![receiver], folder.path().join("alerts.json")).await;
     node.send(&[]);
@@ -116,12 +159,20 @@ async fn maintenance_silences_the_alerts_of_the_broker() {
         until_wall_ms: now + minutes * 60_000,
     };
     // Alertmanager does not write the last zeros of a fraction.
-    let end = |minutes: u64| jiff::Timestamp::from_millisecond((now + minutes * 60_000) as i64).unwrap();
+    let end =
+        |minutes: u64| jiff::Timestamp::from_millisecond((now + minutes * 60_000) as i64).unwrap();
     for minutes in [vec![5, 10], vec![20, 10], vec![20], vec![]] {
         let brokers = [2, 3].map(BrokerId).into_iter();
-        node.maintenance.send_replace(brokers.clone().zip(minutes.iter().copied().map(until)).collect());
-        let expected: Vec<_> =
-            brokers.zip(&minutes).map(|(broker, minutes)| (broker.0.to_string(), end(*minutes))).collect();
+        node.maintenance.send_replace(
+            brokers
+                .clone()
+                .zip(minutes.iter().copied().map(until))
+                .collect(),
+        );
+        let expected: Vec<_> = brokers
+            .zip(&minutes)
+            .map(|(broker, minutes)| (broker.0.to_string(), end(*minutes)))
+            .collect();
         let mut silences = Vec::new();
         for _ in 0..100 {
             silences = active_silences(&alertmanager).await;

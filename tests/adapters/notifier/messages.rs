@@ -15,11 +15,18 @@ async fn story(server: &Server, receiver: Receiver, counts: [usize; 3]) -> Vec<R
     let node = Node::start(1, vec![receiver], folder.path().join("alerts.json")).await;
     node.send(&[crash(AlertLevel::Ticket, "b2 crashed")]);
     server.wait_for(counts[0]).await;
-    node.send(&[crash(AlertLevel::Page, "b2 crashed, and 3 partitions have no leader")]);
+    node.send(&[crash(
+        AlertLevel::Page,
+        "b2 crashed, and 3 partitions have no leader",
+    )]);
     server.wait_for(counts[1]).await;
     node.send(&[]);
     let received = server.wait_for(counts[2]).await;
-    assert!(node.notifier.problems.borrow().is_empty(), "{:?}", node.notifier.problems.borrow());
+    assert!(
+        node.notifier.problems.borrow().is_empty(),
+        "{:?}",
+        node.notifier.problems.borrow()
+    );
     received
 }
 
@@ -27,7 +34,13 @@ async fn story(server: &Server, receiver: Receiver, counts: [usize; 3]) -> Vec<R
 fn check(received: &[Received], expected: &ExpectFile) {
     let text: Vec<String> = received
         .iter()
-        .map(|request| format!("{} {}\n", request.path, serde_json::to_string_pretty(&masked(&request.body)).unwrap()))
+        .map(|request| {
+            format!(
+                "{} {}\n",
+                request.path,
+                serde_json::to_string_pretty(&masked(&request.body)).unwrap()
+            )
+        })
         .collect();
     expected.assert_eq(&text.concat());
 }
@@ -36,14 +49,24 @@ fn masked(body: &Json) -> Json {
     match body {
         Json::Object(fields) => {
             let field = |(name, value): (&String, &Json)| {
-                let is_clock = ["time", "ended", "endsAt"].contains(&name.as_str()) && value.is_string();
-                (name.clone(), if is_clock { json!("NOW") } else { masked(value) })
+                let is_clock =
+                    ["time", "ended", "endsAt"].contains(&name.as_str()) && value.is_string();
+                (
+                    name.clone(),
+                    if is_clock {
+                        json!("NOW")
+                    } else {
+                        masked(value)
+                    },
+                )
             };
             fields.iter().map(field).collect()
         }
         Json::Array(items) => items.iter().map(masked).collect(),
         Json::String(text) => match text.split_once(" to ") {
-            Some((before, _)) if before.starts_with("Kafka cluster") => format!("{before} to NOW").into(),
+            Some((before, _)) if before.starts_with("Kafka cluster") => {
+                format!("{before} to NOW").into()
+            }
             _ => body.clone(),
         },
         other => other.clone(),
@@ -58,29 +81,66 @@ fn folder() -> TempDir {
 async fn pagerduty_gets_one_alert_for_each_level() {
     let (server, folder) = (Server::start(|_, _| Reply::Now(202, "{}")).await, folder());
     let key_file = secret_file(&folder, "key", "0123456789abcdef0123456789abcdef");
-    let kind = ReceiverKind::PagerDuty { url: format!("{}/v2/enqueue", server.url), key_file };
-    let received = story(&server, receiver("PagerDuty", AlertLevel::Ticket, kind), [1, 3, 4]).await;
+    let kind = ReceiverKind::PagerDuty {
+        url: format!("{}/v2/enqueue", server.url),
+        key_file,
+    };
+    let received = story(
+        &server,
+        receiver("PagerDuty", AlertLevel::Ticket, kind),
+        [1, 3, 4],
+    )
+    .await;
     check(&received, &expect_file!["expected/pagerduty.txt"]);
 }
 
 #[tokio::test]
 async fn slack_webhook_gets_a_message_when_the_level_rises() {
     let (server, folder) = (Server::start(|_, _| OK).await, folder());
-    let url_file = secret_file(&folder, "url", &format!("{}/services/T0/B0/secret", server.url));
-    let received =
-        story(&server, receiver("Slack", AlertLevel::Ticket, ReceiverKind::SlackWebhook { url_file }), [1, 2, 3]).await;
+    let url_file = secret_file(
+        &folder,
+        "url",
+        &format!("{}/services/T0/B0/secret", server.url),
+    );
+    let received = story(
+        &server,
+        receiver(
+            "Slack",
+            AlertLevel::Ticket,
+            ReceiverKind::SlackWebhook { url_file },
+        ),
+        [1, 2, 3],
+    )
+    .await;
     check(&received, &expect_file!["expected/slack-webhook.txt"]);
 }
 
 #[tokio::test]
 async fn slack_bot_edits_its_message_and_replies() {
-    let posted = |_, _: &Received| Reply::Now(200, r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#);
+    let posted = |_, _: &Received| {
+        Reply::Now(
+            200,
+            r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#,
+        )
+    };
     let (server, folder) = (Server::start(posted).await, folder());
     let token_file = secret_file(&folder, "token", "xoxb-1");
-    let kind =
-        ReceiverKind::SlackBot { api: format!("{}/api", server.url), token_file, channel: "#kafka-alerts".to_owned() };
-    let received = story(&server, receiver("Slack", AlertLevel::Ticket, kind), [1, 3, 5]).await;
-    assert!(received.iter().all(|request| request.headers["authorization"] == "Bearer xoxb-1"));
+    let kind = ReceiverKind::SlackBot {
+        api: format!("{}/api", server.url),
+        token_file,
+        channel: "#kafka-alerts".to_owned(),
+    };
+    let received = story(
+        &server,
+        receiver("Slack", AlertLevel::Ticket, kind),
+        [1, 3, 5],
+    )
+    .await;
+    assert!(
+        received
+            .iter()
+            .all(|request| request.headers["authorization"] == "Bearer xoxb-1")
+    );
     check(&received, &expect_file!["expected/slack-bot.txt"]);
 }
 
@@ -88,23 +148,56 @@ async fn slack_bot_edits_its_message_and_replies() {
 async fn deleted_slack_message_is_posted_again() {
     let reply = |_, request: &Received| match request.path.as_str() {
         "/chat.update" => Reply::Now(200, r#"{"ok":false,"error":"message_not_found"}"#),
-        _ => Reply::Now(200, r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#),
+        _ => Reply::Now(
+            200,
+            r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#,
+        ),
     };
     let (server, folder) = (Server::start(reply).await, folder());
     let token_file = secret_file(&folder, "token", "xoxb-1");
-    let kind = ReceiverKind::SlackBot { api: server.url.clone(), token_file, channel: "#kafka-alerts".to_owned() };
-    let received = story(&server, receiver("Slack", AlertLevel::Ticket, kind), [1, 3, 5]).await;
-    let paths: Vec<&str> = received.iter().map(|request| request.path.as_str()).collect();
-    assert_eq!(paths, ["/chat.postMessage", "/chat.update", "/chat.postMessage", "/chat.update", "/chat.postMessage"]);
+    let kind = ReceiverKind::SlackBot {
+        api: server.url.clone(),
+        token_file,
+        channel: "#kafka-alerts".to_owned(),
+    };
+    let received = story(
+        &server,
+        receiver("Slack", AlertLevel::Ticket, kind),
+        [1, 3, 5],
+    )
+    .await;
+    let paths: Vec<&str> = received
+        .iter()
+        .map(|request| request.path.as_str())
+        .collect();
+    assert_eq!(
+        paths,
+        [
+            "/chat.postMessage",
+            "/chat.update",
+            "/chat.postMessage",
+            "/chat.update",
+            "/chat.postMessage"
+        ]
+    );
     assert_eq!(received[2].body["ts"], Json::Null);
 }
 
 #[tokio::test]
 async fn teams_gets_an_adaptive_card() {
     let (server, folder) = (Server::start(|_, _| Reply::Now(202, "")).await, folder());
-    let url_file = secret_file(&folder, "url", &format!("{}/workflows/1/triggers/manual?sig=secret", server.url));
+    let url_file = secret_file(
+        &folder,
+        "url",
+        &format!("{}/workflows/1/triggers/manual?sig=secret", server.url),
+    );
     let kind = ReceiverKind::Teams { url_file };
-    let received = story(&server, receiver("Microsoft Teams", AlertLevel::Ticket, kind), [1, 2, 3]).await;
+    let received = story(
+        &server,
+        receiver("Microsoft Teams", AlertLevel::Ticket, kind),
+        [1, 2, 3],
+    )
+    .await;
     check(&received, &expect_file!["expected/teams.txt"]);
 }
 
@@ -113,11 +206,22 @@ async fn webhook_gets_signed_cloud_events() {
     let (server, folder) = (Server::start(|_, _| OK).await, folder());
     let secret_file = secret_file(&folder, "secret", "It's a Secret to Everybody");
     let url_file = crate::notifier::secret_file(&folder, "url", &format!("{}/tanist", server.url));
-    let kind = ReceiverKind::Webhook { url_file, secret_file };
-    let received = story(&server, receiver("webhook", AlertLevel::Information, kind), [1, 2, 3]).await;
+    let kind = ReceiverKind::Webhook {
+        url_file,
+        secret_file,
+    };
+    let received = story(
+        &server,
+        receiver("webhook", AlertLevel::Information, kind),
+        [1, 2, 3],
+    )
+    .await;
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, b"It's a Secret to Everybody");
     for request in &received {
-        assert_eq!(request.headers["content-type"], "application/cloudevents+json; charset=utf-8");
+        assert_eq!(
+            request.headers["content-type"],
+            "application/cloudevents+json; charset=utf-8"
+        );
         let signature = request.headers["x-tanist-signature-256"].to_str().unwrap();
         let signature = hex::decode(signature.strip_prefix("sha256=").unwrap()).unwrap();
         ring::hmac::verify(&key, &request.bytes, &signature).unwrap();

@@ -1,4 +1,5 @@
-//! A local HTTP server in the place of Slack and the others. It records all requests and answers as a test wants.
+//! A local HTTP server in the place of Slack and the others. It records all requests and answers as
+//! a test wants.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -36,7 +37,9 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a server. `reply` gets the number of the request, from 0, and the request.
-    pub(crate) async fn start(reply: impl Fn(usize, &Received) -> Reply + Send + Sync + 'static) -> Self {
+    pub(crate) async fn start(
+        reply: impl Fn(usize, &Received) -> Reply + Send + Sync + 'static,
+    ) -> Self {
         Self::start_at("127.0.0.1:0", reply).await
     }
 
@@ -52,7 +55,12 @@ impl Server {
             let (seen, reply) = (Arc::clone(&seen), Arc::clone(&reply));
             async move {
                 let body = serde_json::from_slice(&bytes).unwrap();
-                let request = Received { path: uri.path().to_owned(), headers, bytes, body };
+                let request = Received {
+                    path: uri.path().to_owned(),
+                    headers,
+                    bytes,
+                    body,
+                };
                 let reply = {
                     let mut seen = seen.lock().unwrap();
                     seen.push(request.clone());
@@ -71,8 +79,11 @@ impl Server {
 
     /// Waits until this many requests have arrived.
     pub(crate) async fn wait_for(&self, count: usize) -> Vec<Received> {
-        wait_until(&format!("{count} requests, but got {:#?}", self.received()), || count <= self.received().len())
-            .await;
+        wait_until(
+            &format!("{count} requests, but got {:#?}", self.received()),
+            || count <= self.received().len(),
+        )
+        .await;
         self.received()
     }
 

@@ -26,7 +26,10 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = params.self_signed(&key).expect("a certificate");
         std::fs::write(dir.path().join("ca.pem"), certificate.pem()).expect("room");
-        Self { issuer: Issuer::new(params, key), dir }
+        Self {
+            issuer: Issuer::new(params, key),
+            dir,
+        }
     }
 
     pub(crate) fn certificate(&self, node: NodeId) -> TlsFiles {
@@ -38,6 +41,10 @@ impl Authority {
         let path = |kind: &str| folder.join(format!("{node}-{kind}.pem"));
         std::fs::write(path("certificate"), certificate.pem()).expect("room");
         std::fs::write(path("key"), key.serialize_pem()).expect("room");
-        TlsFiles { ca: self.dir.path().join("ca.pem"), certificate: path("certificate"), key: path("key") }
+        TlsFiles {
+            ca: self.dir.path().join("ca.pem"),
+            certificate: path("certificate"),
+            key: path("key"),
+        }
     }
 }

@@ -11,7 +11,8 @@ use tanist_model::operator::{OperatorResponse, RequestBody};
 use crate::peer_links::nodes::{Homes, Node, Settings, leader, until};
 use crate::peer_links::trio::free_address;
 
-/// With this election timeout, a node never starts an election by itself. It can only become leader through a transfer.
+/// With this election timeout, a node never starts an election by itself. It can only become leader
+/// through a transfer.
 const NEVER_TICKS: usize = 100_000;
 
 #[tokio::test]
@@ -24,7 +25,10 @@ async fn stopping_leader_transfers_its_leadership() {
         homes.init(*me, &first);
         // Only node 1 can start an election by itself.
         let election_ticks = if *me == NodeId(1) { 20 } else { NEVER_TICKS };
-        nodes.insert(*me, Node::start(*me, &homes, &settings, election_ticks).await);
+        nodes.insert(
+            *me,
+            Node::start(*me, &homes, &settings, election_ticks).await,
+        );
     }
     let old_leader = nodes.remove(&NodeId(1)).unwrap();
     let others: Vec<&Node> = nodes.values().collect();
@@ -42,16 +46,27 @@ async fn stopping_leader_transfers_its_leadership() {
     transfer_leadership(&old_leader.ledger, NodeId(1), old_leader.role.clone()).await;
     old_leader.stop().await;
     let target = others[leader(&others).await].peer().await;
-    assert_eq!(target.leadership.term.0, term.0 + 1, "there must be only one election");
+    assert_eq!(
+        target.leadership.term.0,
+        term.0 + 1,
+        "there must be only one election"
+    );
 }
 
 #[tokio::test]
 async fn stopping_follower_does_not_transfer_leadership() {
     let homes = Homes::new();
     let settings: Settings = [1, 2, 3].map(|id| (NodeId(id), free_address())).into();
-    homes.init(NodeId(1), &RecoveredState::bootstrap(Members::voters(settings.keys().copied())));
+    homes.init(
+        NodeId(1),
+        &RecoveredState::bootstrap(Members::voters(settings.keys().copied())),
+    );
     let alone = Node::start(NodeId(1), &homes, &settings, 20).await;
-    assert_ne!(alone.peer().await.leadership.role, RaftRole::Leading, "one node of three has no majority");
+    assert_ne!(
+        alone.peer().await.leadership.role,
+        RaftRole::Leading,
+        "one node of three has no majority"
+    );
     transfer_leadership(&alone.ledger, NodeId(1), alone.role.clone()).await;
     alone.stop().await;
 }
@@ -75,6 +90,19 @@ async fn request_to_a_stopped_leader_is_answered() {
     .await;
     old_leader.stop().await;
     // The follower does not know yet that the leader has stopped.
-    let answer = follower.ask(RequestBody::Pause { reason: "a drill".parse().unwrap() }).await;
-    assert!(matches!(answer, OperatorResponse::Done { record: Some(_), .. }), "{answer:?}");
+    let answer = follower
+        .ask(RequestBody::Pause {
+            reason: "a drill".parse().unwrap(),
+        })
+        .await;
+    assert!(
+        matches!(
+            answer,
+            OperatorResponse::Done {
+                record: Some(_),
+                ..
+            }
+        ),
+        "{answer:?}"
+    );
 }

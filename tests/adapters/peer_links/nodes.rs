@@ -43,12 +43,20 @@ impl Probe for NoKafka {
 
 impl Actuator for NoKafka {
     async fn apply(&self, _step: &Step, _term: Term, _within: Duration) -> Applied {
-        let result = Err(ApplyError::Unreachable("this test has no Kafka cluster".to_owned()));
-        Applied { result, open_request: None }
+        let result = Err(ApplyError::Unreachable(
+            "this test has no Kafka cluster".to_owned(),
+        ));
+        Applied {
+            result,
+            open_request: None,
+        }
     }
 
     async fn read_back(&self, _excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
-        ReadBackResult { topologies: Vec::new(), topologies_wanted: 2 }
+        ReadBackResult {
+            topologies: Vec::new(),
+            topologies_wanted: 2,
+        }
     }
 }
 
@@ -64,19 +72,39 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node with the data in its folder. Waits until a previous process has released the folder.
-    pub(crate) async fn start(me: NodeId, homes: &Homes, settings: &Settings, election_ticks: usize) -> Self {
-        let store = until("the store opens", async || RaftStore::open(&homes.of(me), &owner(me)).ok()).await;
+    /// Starts a node with the data in its folder. Waits until a previous process has released the
+    /// folder.
+    pub(crate) async fn start(
+        me: NodeId,
+        homes: &Homes,
+        settings: &Settings,
+        election_ticks: usize,
+    ) -> Self {
+        let store = until("the store opens", async || {
+            RaftStore::open(&homes.of(me), &owner(me)).ok()
+        })
+        .await;
         let (events, inbound) = mpsc::channel(64);
-        let others: Vec<_> = settings.iter().filter(|(id, _)| **id != me).map(|(id, at)| (*id, *at)).collect();
+        let others: Vec<_> = settings
+            .iter()
+            .filter(|(id, _)| **id != me)
+            .map(|(id, at)| (*id, *at))
+            .collect();
         let links = until("the address is free", async || {
             let options = options(me, settings[&me], &others, certificate(me));
             PeerLinks::start(options, events.clone()).await.ok()
         })
         .await;
         let voters: BTreeSet<NodeId> = settings.keys().copied().collect();
-        let peer = PeerOptions { election_ticks, ..PeerOptions::for_trio(me, me.0) };
-        let options = LedgerOptions { peer, recover_bytes_max: 1 << 20, configured_members: voters.clone() };
+        let peer = PeerOptions {
+            election_ticks,
+            ..PeerOptions::for_trio(me, me.0)
+        };
+        let options = LedgerOptions {
+            peer,
+            recover_bytes_max: 1 << 20,
+            configured_members: voters.clone(),
+        };
         let started = ledger::start(options, store, Some(links), inbound).unwrap();
         let controller = Controller::new(
             ControllerOptions {
@@ -94,7 +122,13 @@ impl Node {
         );
         let reviewer = Arc::new(None::<Arc<LanguageModel>>);
         let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
-        let ports = Ports { probe: NoKafka, actuator: Arc::new(NoKafka), roles, ledger: started.ledger, reviewer };
+        let ports = Ports {
+            probe: NoKafka,
+            actuator: Arc::new(NoKafka),
+            roles,
+            ledger: started.ledger,
+            reviewer,
+        };
         let (requests, request_receiver) = mpsc::channel(8);
         let inputs = Inputs {
             requests: request_receiver,
@@ -107,7 +141,13 @@ impl Node {
         let driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
         let (stop, stopped) = oneshot::channel();
         let driver = tokio::spawn(driver.run(async { stopped.await.unwrap() }));
-        Self { requests, ledger: started.handle, role, stop, driver }
+        Self {
+            requests,
+            ledger: started.handle,
+            role,
+            stop,
+            driver,
+        }
     }
 
     /// Stops the node without transferring its leadership.
@@ -118,14 +158,26 @@ impl Node {
 
     pub(crate) async fn ask(&self, request_body: RequestBody) -> OperatorResponse {
         let (reply, answer) = oneshot::channel();
-        let request = OperatorRequest { id: RequestId(1), by: Person("ada".to_owned()), body: request_body };
-        self.requests.send(PendingRequest { request, reply }).await.unwrap();
-        tokio::time::timeout(PATIENCE, answer).await.unwrap().unwrap()
+        let request = OperatorRequest {
+            id: RequestId(1),
+            by: Person("ada".to_owned()),
+            body: request_body,
+        };
+        self.requests
+            .send(PendingRequest { request, reply })
+            .await
+            .unwrap();
+        tokio::time::timeout(PATIENCE, answer)
+            .await
+            .unwrap()
+            .unwrap()
     }
 
     pub(crate) async fn status(&self) -> StatusView {
         let answer = self.ask(RequestBody::Status).await;
-        let OperatorResponse::Status(view) = answer else { panic!("{answer:?} is not a status") };
+        let OperatorResponse::Status(view) = answer else {
+            panic!("{answer:?} is not a status")
+        };
         *view
     }
 
@@ -156,11 +208,17 @@ impl Homes {
 }
 
 fn now() -> Now {
-    Now { at: clock::timestamp(), wall_ms: clock::wall_ms() }
+    Now {
+        at: clock::timestamp(),
+        wall_ms: clock::wall_ms(),
+    }
 }
 
 fn owner(node: NodeId) -> StoreOwner {
-    StoreOwner { cluster: ClusterId("the-cluster".into()), node }
+    StoreOwner {
+        cluster: ClusterId("the-cluster".into()),
+        node,
+    }
 }
 
 pub(crate) async fn until<T>(condition: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
@@ -172,7 +230,9 @@ pub(crate) async fn until<T>(condition: &str, mut check: impl AsyncFnMut() -> Op
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.unwrap_or_else(|_| panic!("not true in time: {condition}"))
+    tokio::time::timeout(PATIENCE, polling)
+        .await
+        .unwrap_or_else(|_| panic!("not true in time: {condition}"))
 }
 
 /// Waits until one of the nodes leads, and returns its index.

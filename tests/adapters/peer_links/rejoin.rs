@@ -24,7 +24,10 @@ async fn replacement_of_lost_node_gets_the_state_and_votes() {
     let leader_index = leader(&nodes.iter().collect::<Vec<_>>()).await;
     let reason = "this must reach the new node".parse::<Reason>().unwrap();
     let answer = nodes[leader_index].ask(RequestBody::Pause { reason }).await;
-    assert!(matches!(answer, OperatorResponse::Done { .. }), "{answer:?}");
+    assert!(
+        matches!(answer, OperatorResponse::Done { .. }),
+        "{answer:?}"
+    );
 
     nodes.pop().unwrap().stop().await;
     settings.remove(&lost);

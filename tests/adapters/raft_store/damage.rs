@@ -23,7 +23,9 @@ fn copy_as_after_crash(dir: &Path) -> tempfile::TempDir {
 fn is_reported(dir: &Path, acknowledged: u64) -> bool {
     match holds(dir, acknowledged) {
         Ok(_) => false,
-        Err(StoreError::Damaged { .. } | StoreError::LostWrites { .. } | StoreError::Io { .. }) => true,
+        Err(StoreError::Damaged { .. } | StoreError::LostWrites { .. } | StoreError::Io { .. }) => {
+            true
+        }
         Err(other) => panic!("the error does not report damage: {other}"),
     }
 }
@@ -64,7 +66,10 @@ fn flipped_bit_is_reported_or_harmless() {
             }
         }
     }
-    assert!(reported > 25, "only {reported} of 240 flipped bits were reported, so most hit unused space");
+    assert!(
+        reported > 25,
+        "only {reported} of 240 flipped bits were reported, so most hit unused space"
+    );
     drop(store);
 }
 
@@ -93,8 +98,13 @@ fn truncated_file_is_reported_or_harmless() {
             let copy = copy_as_after_crash(dir.path());
             fs::write(copy.path().join(name), &intact[..length]).unwrap();
             let reported = is_reported(copy.path(), WRITES);
-            // One complete slot of the write counter is enough, and the last pages of the database may be unused.
-            let harmless = if name == "raft.writes" { 64 <= length } else { 8192 < length };
+            // One complete slot of the write counter is enough, and the last pages of the database
+            // may be unused.
+            let harmless = if name == "raft.writes" {
+                64 <= length
+            } else {
+                8192 < length
+            };
             assert!(reported || harmless, "{name} with {length} bytes");
         }
     }
@@ -111,7 +121,10 @@ fn database_older_than_write_counter_is_reported() {
     let error = RaftStore::open(newer.path(), &owner()).unwrap_err();
     assert!(matches!(error, StoreError::LostWrites { .. }), "{error}");
     assert!(error.to_string().contains("tanist node rejoin"), "{error}");
-    assert!(is_reported(newer.path(), WRITES + 1), "the damage must be reported each time");
+    assert!(
+        is_reported(newer.path(), WRITES + 1),
+        "the damage must be reported each time"
+    );
 }
 
 #[test]
@@ -121,5 +134,8 @@ fn missing_store_file_is_reported() {
     fs::remove_file(dir.path().join("raft.writes")).unwrap();
     assert!(is_reported(dir.path(), WRITES));
     fs::rename(dir.path().join("raft.redb"), dir.path().join("elsewhere")).unwrap();
-    assert!(is_reported(dir.path(), WRITES), "a directory without its database is not an empty directory");
+    assert!(
+        is_reported(dir.path(), WRITES),
+        "a directory without its database is not an empty directory"
+    );
 }

@@ -12,7 +12,10 @@ const KILLS: u64 = 50;
 /// Starts a process that writes to the store in `dir`. It ends with this process.
 pub(crate) fn start_writer(dir: &Path, mut command: Command) -> Child {
     command.args(WRITER).env(WRITER_DIR, dir);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
     command.spawn().expect("the test binary must start again")
 }
 
@@ -20,12 +23,16 @@ pub(crate) fn this_binary() -> Command {
     Command::new(std::env::current_exe().expect("the test binary has a path"))
 }
 
-/// Reads the writer's output. Returns the last index that it has synced, and its error if there was one.
+/// Reads the writer's output. Returns the last index that it has synced, and its error if there was
+/// one.
 pub(crate) fn listen(child: &mut Child, until: impl Fn(u64) -> bool) -> (u64, Option<String>) {
     let mut newest = 0;
     let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
     for line in lines.map_while(Result::ok) {
-        if let Some(index) = line.strip_prefix("kept ").and_then(|index| index.parse().ok()) {
+        if let Some(index) = line
+            .strip_prefix("kept ")
+            .and_then(|index| index.parse().ok())
+        {
             newest = index;
             if until(newest) {
                 child.kill().expect("the writer runs");
@@ -43,7 +50,8 @@ fn killed_writer_loses_no_acknowledged_write() {
     let mut acknowledged = 1;
     for kill in 0..KILLS {
         let mut child = start_writer(dir.path(), this_binary());
-        // Kill every other writer after some writes, and the rest after a random time, perhaps while the store opens.
+        // Kill every other writer after some writes, and the rest after a random time, perhaps
+        // while the store opens.
         let (newest, error) = if kill % 2 == 0 {
             let last_awaited = acknowledged + 1 + kill * 3;
             listen(&mut child, |index| last_awaited < index)
@@ -55,10 +63,17 @@ fn killed_writer_loses_no_acknowledged_write() {
         child.wait().expect("the writer was started");
         assert_eq!(error, None, "kill {kill}");
         acknowledged = acknowledged.max(newest);
-        let last = holds(dir.path(), acknowledged).unwrap_or_else(|error| panic!("kill {kill}: {error}"));
+        let last =
+            holds(dir.path(), acknowledged).unwrap_or_else(|error| panic!("kill {kill}: {error}"));
         // At most the interrupted write may have survived without being acknowledged.
-        assert!(last <= acknowledged + 1, "kill {kill}: {last} entries, {acknowledged} acknowledged");
+        assert!(
+            last <= acknowledged + 1,
+            "kill {kill}: {last} entries, {acknowledged} acknowledged"
+        );
         acknowledged = last;
     }
-    assert!(acknowledged > KILLS * 10, "only {acknowledged} writes: the writers were killed too early");
+    assert!(
+        acknowledged > KILLS * 10,
+        "only {acknowledged} writes: the writers were killed too early"
+    );
 }

@@ -1,4 +1,5 @@
-//! Fills the disk. The store must report it, lose nothing, and accept the same write once there is room.
+//! Fills the disk. The store must report it, lose nothing, and accept the same write once there is
+//! room.
 
 use std::process::Command;
 
@@ -20,8 +21,14 @@ fn full_disk_is_reported_and_loses_nothing() {
     child.kill().ok();
     child.wait().unwrap();
     let error = error.expect("the writer must reach the limit");
-    assert!(error.contains("no room left on the disk") && error.contains("make room"), "{error}");
-    assert!(acknowledged > 50, "only {acknowledged} writes before the limit");
+    assert!(
+        error.contains("no room left on the disk") && error.contains("make room"),
+        "{error}"
+    );
+    assert!(
+        acknowledged > 50,
+        "only {acknowledged} writes before the limit"
+    );
 
     let last = holds(dir.path(), acknowledged).unwrap();
     let mut store = RaftStore::open(dir.path(), &owner()).unwrap();

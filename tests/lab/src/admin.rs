@@ -1,6 +1,7 @@
 //! Creates topics for tests, and sends the requests to Kafka that benchmarks measure.
 //!
-//! The requests go to the nodes' own ports, not through the proxies, so that network faults do not affect them.
+//! The requests go to the nodes' own ports, not through the proxies, so that network faults do not
+//! affect them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,8 +11,9 @@ use crate::secrets;
 use crate::wait::Wait;
 use crate::{BrokerId, LabError, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{
-    Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome, PartitionView, Reassigning,
-    ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError,
+    Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome, PartitionView,
+    Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition,
+    TopicView, WireError,
 };
 use tanist_model::change::TopicToCreate;
 use tanist_model::ids::BrokerEpoch;
@@ -24,8 +26,8 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Long, because brokers may still be busy with the hundreds of partitions of an earlier topic.
 const TOPIC_CREATE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Added to the time limit for each partition of a new topic. Slow machines need this long until its replicas are in
-/// sync.
+/// Added to the time limit for each partition of a new topic. Slow machines need this long until
+/// its replicas are in sync.
 const PARTITION_CREATE_TIMEOUT: Duration = Duration::from_millis(10);
 /// Limits error messages. All 2,000 partitions of a topic would fill half a megabyte.
 const PARTITIONS_SHOWN_MAX: usize = 3;
@@ -42,25 +44,47 @@ pub struct TopicPlan {
 impl TopicPlan {
     /// Returns a topic whose partitions are led by these brokers in turn.
     pub fn spread(name: &str, partitions: usize, brokers: &[BrokerId]) -> Self {
-        let replicas = |first: usize| brokers.iter().copied().cycle().skip(first).take(REPLICATION_FACTOR).collect();
-        Self { name: name.to_owned(), replicas: (0..partitions).map(replicas).collect(), settings: Vec::new() }
+        let replicas = |first: usize| {
+            brokers
+                .iter()
+                .copied()
+                .cycle()
+                .skip(first)
+                .take(REPLICATION_FACTOR)
+                .collect()
+        };
+        Self {
+            name: name.to_owned(),
+            replicas: (0..partitions).map(replicas).collect(),
+            settings: Vec::new(),
+        }
     }
 
-    /// Returns a topic whose partitions are all led by `leader`. The other replicas follow in the order of their IDs.
+    /// Returns a topic whose partitions are all led by `leader`. The other replicas follow in the
+    /// order of their IDs.
     ///
-    /// All partitions have the same replica list, so that one broker takes over all of them. With two
-    /// new leaders, each could fetch from the other before the other has learned that it leads. Kafka's fetch backoff
-    /// then adds a second to most failovers.
+    /// All partitions have the same replica list, so that one broker takes over all of them. With
+    /// two new leaders, each could fetch from the other before the other has learned that it leads.
+    /// Kafka's fetch backoff then adds a second to most failovers.
     pub fn led_by(name: &str, leader: BrokerId, partitions: usize, brokers: &[BrokerId]) -> Self {
         let others = brokers.iter().copied().filter(|broker| *broker != leader);
-        let replicas: Vec<BrokerId> = [leader].into_iter().chain(others).take(REPLICATION_FACTOR).collect();
-        Self { name: name.to_owned(), replicas: vec![replicas; partitions], settings: Vec::new() }
+        let replicas: Vec<BrokerId> = [leader]
+            .into_iter()
+            .chain(others)
+            .take(REPLICATION_FACTOR)
+            .collect();
+        Self {
+            name: name.to_owned(),
+            replicas: vec![replicas; partitions],
+            settings: Vec::new(),
+        }
     }
 }
 
 const REPLICATION_FACTOR: usize = 3;
 
-/// A connection to the active controller. Open it before a fault, so that each request then takes only one round trip.
+/// A connection to the active controller. Open it before a fault, so that each request then takes
+/// only one round trip.
 #[derive(Debug)]
 pub struct AdminClient {
     controller: Connection,
@@ -78,22 +102,35 @@ impl Cluster {
                 Err(error) => answers.push(error.to_string()),
             }
         }
-        Err(LabError::Kafka { action: "find the active controller".to_owned(), answer: answers.join("; ") })
+        Err(LabError::Kafka {
+            action: "find the active controller".to_owned(),
+            answer: answers.join("; "),
+        })
     }
 
     /// Creates the user of Tanist's nodes, with the password for SCRAM.
     pub(crate) async fn create_user(&self) -> Result<(), LabError> {
         for mechanism in [SaslMechanism::ScramSha256, SaslMechanism::ScramSha512] {
-            self.set_password(mechanism, Some(secrets::PASSWORD)).await?;
+            self.set_password(mechanism, Some(secrets::PASSWORD))
+                .await?;
         }
         Ok(())
     }
 
     /// Changes the password of Tanist's nodes in Kafka, or revokes it.
-    pub async fn set_password(&self, mechanism: SaslMechanism, password: Option<&str>) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka { action: "set a password".to_owned(), answer };
+    pub async fn set_password(
+        &self,
+        mechanism: SaslMechanism,
+        password: Option<&str>,
+    ) -> Result<(), LabError> {
+        let failed = |answer: String| LabError::Kafka {
+            action: "set a password".to_owned(),
+            answer,
+        };
         let broker = self.connect_any_broker().await?;
-        let answer = broker.set_password(secrets::USER, mechanism, password, CALL_TIMEOUT).await;
+        let answer = broker
+            .set_password(secrets::USER, mechanism, password, CALL_TIMEOUT)
+            .await;
         match answer.map_err(|error| failed(error_chain(&error)))?.body {
             Some(error) => Err(failed(error.to_string())),
             None => Ok(()),
@@ -102,34 +139,62 @@ impl Cluster {
 
     /// Creates a topic and waits until each broker that answers reports all its replicas in sync.
     pub async fn create_topic(&self, plan: &TopicPlan) -> Result<TopicView, LabError> {
-        let failed = |answer: String| LabError::Kafka { action: format!("create topic {}", plan.name), answer };
-        let name = plan.name.parse().map_err(|error| failed(error_chain(&error)))?;
+        let failed = |answer: String| LabError::Kafka {
+            action: format!("create topic {}", plan.name),
+            answer,
+        };
+        let name = plan
+            .name
+            .parse()
+            .map_err(|error| failed(error_chain(&error)))?;
         let settings = plan.settings.iter().cloned().collect();
-        let topic = TopicToCreate { name, replicas: plan.replicas.clone(), settings };
+        let topic = TopicToCreate {
+            name,
+            replicas: plan.replicas.clone(),
+            settings,
+        };
         // Any broker forwards it to the active controller.
         let broker = self.connect_any_broker().await?;
-        let outcomes =
-            broker.create_topics(&[topic], CALL_TIMEOUT).await.map_err(|error| failed(error_chain(&error)))?;
+        let outcomes = broker
+            .create_topics(&[topic], CALL_TIMEOUT)
+            .await
+            .map_err(|error| failed(error_chain(&error)))?;
         if let Some(refused) = outcomes.body.iter().find(|outcome| outcome.error.is_some()) {
-            return Err(failed(format!("{:?} {}", refused.error, refused.message.as_deref().unwrap_or_default())));
+            return Err(failed(format!(
+                "{:?} {}",
+                refused.error,
+                refused.message.as_deref().unwrap_or_default()
+            )));
         }
-        let for_partitions =
-            PARTITION_CREATE_TIMEOUT.saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
-        self.await_in_sync(&plan.name, TOPIC_CREATE_TIMEOUT.saturating_add(for_partitions)).await
+        let for_partitions = PARTITION_CREATE_TIMEOUT
+            .saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
+        self.await_in_sync(
+            &plan.name,
+            TOPIC_CREATE_TIMEOUT.saturating_add(for_partitions),
+        )
+        .await
     }
 
     pub async fn delete_topic(&self, name: &str) -> Result<(), LabError> {
         let broker = self.connect_any_broker().await?;
         let deleted = broker.delete_topics(&[name.to_owned()], CALL_TIMEOUT).await;
-        deleted
-            .map(|_| ())
-            .map_err(|error| LabError::Kafka { action: format!("delete topic {name}"), answer: error_chain(&error) })
+        deleted.map(|_| ()).map_err(|error| LabError::Kafka {
+            action: format!("delete topic {name}"),
+            answer: error_chain(&error),
+        })
     }
 
-    /// Waits until each broker that answers reports a leader and all replicas in sync for every partition.
-    pub async fn await_in_sync(&self, topic: &str, within: Duration) -> Result<TopicView, LabError> {
+    /// Waits until each broker that answers reports a leader and all replicas in sync for every
+    /// partition.
+    pub async fn await_in_sync(
+        &self,
+        topic: &str,
+        within: Duration,
+    ) -> Result<TopicView, LabError> {
         let wait = Wait::begin(format!("all replicas of {topic} to be in sync"), within);
-        let in_sync = |view: &TopicView| !view.partitions.is_empty() && view.partitions.iter().all(is_fully_in_sync);
+        let in_sync = |view: &TopicView| {
+            !view.partitions.is_empty() && view.partitions.iter().all(is_fully_in_sync)
+        };
         loop {
             let mut views = self.topic_views(topic).await;
             if !views.is_empty() && views.iter().all(in_sync) {
@@ -139,44 +204,69 @@ impl Cluster {
         }
     }
 
-    /// Returns a topic as the first broker that answers sees it. On a busy machine, all brokers can miss a request.
+    /// Returns a topic as the first broker that answers sees it. On a busy machine, all brokers can
+    /// miss a request.
     pub async fn topic(&self, name: &str) -> Result<TopicView, LabError> {
         let wait = Wait::begin(format!("a broker to describe topic {name}"), CALL_TIMEOUT);
         loop {
             if let Some(view) = self.topic_views(name).await.into_iter().next() {
                 return Ok(view);
             }
-            wait.pause(POLL_INTERVAL, || "no broker has answered with it".to_owned()).await?;
+            wait.pause(POLL_INTERVAL, || {
+                "no broker has answered with it".to_owned()
+            })
+            .await?;
         }
     }
 
     /// Returns all topics, as one broker sees them.
     pub async fn topics(&self) -> Result<Vec<TopicView>, LabError> {
-        let answer = self.connect_any_broker().await?.topology(TopicFilter::All, CALL_TIMEOUT).await;
-        let failed = |error| LabError::Kafka { action: "list topics".to_owned(), answer: error_chain(&error) };
+        let answer = self
+            .connect_any_broker()
+            .await?
+            .topology(TopicFilter::All, CALL_TIMEOUT)
+            .await;
+        let failed = |error| LabError::Kafka {
+            action: "list topics".to_owned(),
+            answer: error_chain(&error),
+        };
         Ok(answer.map_err(failed)?.body.topics)
     }
 
     /// Returns the reassignments that have not ended.
     pub async fn reassignments(&self) -> Result<Vec<Reassigning>, LabError> {
-        let answer = self.connect_any_broker().await?.reassignments(CALL_TIMEOUT).await;
-        let failed = |error| LabError::Kafka { action: "list reassignments".to_owned(), answer: error_chain(&error) };
+        let answer = self
+            .connect_any_broker()
+            .await?
+            .reassignments(CALL_TIMEOUT)
+            .await;
+        let failed = |error| LabError::Kafka {
+            action: "list reassignments".to_owned(),
+            answer: error_chain(&error),
+        };
         Ok(answer.map_err(failed)?.body)
     }
 
-    /// Waits until every broker lists all brokers. The requests go through the proxies, so this also shows that those
-    /// work.
+    /// Waits until every broker lists all brokers. The requests go through the proxies, so this
+    /// also shows that those work.
     pub async fn await_all_brokers_listed(&self, within: Duration) -> Result<(), LabError> {
         let wait = Wait::begin("every broker to list all brokers", within);
         let all: Vec<i32> = self.brokers().iter().map(|broker| broker.0).collect();
         loop {
-            let requests = self.bootstrap(Listener::Clients).into_iter().map(|address| async move {
-                let connection = connect(address).await.ok()?;
-                let answer = connection.topology(TopicFilter::Brokers, VIEW_TIMEOUT).await.ok()?;
-                let mut ids: Vec<i32> = answer.body.brokers.iter().map(|broker| broker.id).collect();
-                ids.sort_unstable();
-                Some(ids)
-            });
+            let requests =
+                self.bootstrap(Listener::Clients)
+                    .into_iter()
+                    .map(|address| async move {
+                        let connection = connect(address).await.ok()?;
+                        let answer = connection
+                            .topology(TopicFilter::Brokers, VIEW_TIMEOUT)
+                            .await
+                            .ok()?;
+                        let mut ids: Vec<i32> =
+                            answer.body.brokers.iter().map(|broker| broker.id).collect();
+                        ids.sort_unstable();
+                        Some(ids)
+                    });
             let listed = futures::future::join_all(requests).await;
             if listed.iter().all(|ids| ids.as_ref() == Some(&all)) {
                 return Ok(());
@@ -190,14 +280,27 @@ impl Cluster {
         let names = &names;
         let requests = self.direct_addresses().map(|address| async move {
             let connection = connect(address).await.ok()?;
-            let answer = connection.topology(TopicFilter::Named(names), VIEW_TIMEOUT).await.ok()?;
-            answer.body.topics.into_iter().find(|view| view.name == topic)
+            let answer = connection
+                .topology(TopicFilter::Named(names), VIEW_TIMEOUT)
+                .await
+                .ok()?;
+            answer
+                .body
+                .topics
+                .into_iter()
+                .find(|view| view.name == topic)
         });
-        futures::future::join_all(requests).await.into_iter().flatten().collect()
+        futures::future::join_all(requests)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn direct_addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.brokers().into_iter().filter_map(|broker| self.direct_broker_address(broker, Listener::Clients))
+        self.brokers()
+            .into_iter()
+            .filter_map(|broker| self.direct_broker_address(broker, Listener::Clients))
     }
 
     async fn connect_any_broker(&self) -> Result<Connection, LabError> {
@@ -216,42 +319,64 @@ impl Cluster {
 }
 
 impl AdminClient {
-    /// Fences a broker with a heartbeat in its name. Kafka refuses the request if the broker has restarted since it had
-    /// this `epoch`.
+    /// Fences a broker with a heartbeat in its name. Kafka refuses the request if the broker has
+    /// restarted since it had this `epoch`.
     pub async fn fence(&self, broker: BrokerId, epoch: BrokerEpoch) -> Result<(), LabError> {
-        let failed =
-            |error: WireError| LabError::Kafka { action: format!("fence {broker}"), answer: error_chain(&error) };
+        let failed = |error: WireError| LabError::Kafka {
+            action: format!("fence {broker}"),
+            answer: error_chain(&error),
+        };
         let quorum = self.controller.quorum(CALL_TIMEOUT).await.map_err(failed)?;
         let offset = quorum.body.high_watermark.unwrap_or_default();
-        self.controller.fence(broker.0, epoch.0, offset, CALL_TIMEOUT).await.map(|_| ()).map_err(failed)
+        self.controller
+            .fence(broker.0, epoch.0, offset, CALL_TIMEOUT)
+            .await
+            .map(|_| ())
+            .map_err(failed)
     }
 
     pub async fn unregister(&self, broker: BrokerId) -> Result<(), LabError> {
         let answer = self.controller.unregister(broker.0, CALL_TIMEOUT).await;
-        answer
-            .map(|_| ())
-            .map_err(|error| LabError::Kafka { action: format!("unregister {broker}"), answer: error_chain(&error) })
+        answer.map(|_| ()).map_err(|error| LabError::Kafka {
+            action: format!("unregister {broker}"),
+            answer: error_chain(&error),
+        })
     }
 
     /// Puts a broker last in the topic's replica lists, then elects the first replica of each list.
-    pub async fn reorder_and_elect(&self, broker: BrokerId, topic: &TopicView) -> Result<(), LabError> {
+    pub async fn reorder_and_elect(
+        &self,
+        broker: BrokerId,
+        topic: &TopicView,
+    ) -> Result<(), LabError> {
         self.move_replica_last(broker, topic).await?;
         let partitions: Vec<TopicPartition> = topic_partitions(topic).collect();
-        let answer = self.controller.elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT).await;
+        let answer = self
+            .controller
+            .elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT)
+            .await;
         check_outcomes("elect", answer.map(|answer| answer.body))
     }
 
     pub async fn elect_preferred(&self, topic: &TopicView) -> Result<(), LabError> {
         let partitions: Vec<TopicPartition> = topic_partitions(topic).collect();
-        let answer = self.controller.elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT).await;
-        let needed = |outcome: &PartitionOutcome| outcome.error != Some(ResponseError::ElectionNotNeeded);
-        check_outcomes("elect", answer.map(|answer| answer.body.into_iter().filter(needed).collect()))
+        let answer = self
+            .controller
+            .elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT)
+            .await;
+        let needed =
+            |outcome: &PartitionOutcome| outcome.error != Some(ResponseError::ElectionNotNeeded);
+        check_outcomes(
+            "elect",
+            answer.map(|answer| answer.body.into_iter().filter(needed).collect()),
+        )
     }
 
     /// Puts a broker last in the topic's replica lists. This alone changes no leader.
     async fn move_replica_last(&self, broker: BrokerId, topic: &TopicView) -> Result<(), LabError> {
         let orders = reassignments(topic, |replicas| {
-            let (last, mut first): (Vec<i32>, Vec<i32>) = replicas.iter().copied().partition(|id| *id == broker.0);
+            let (last, mut first): (Vec<i32>, Vec<i32>) =
+                replicas.iter().copied().partition(|id| *id == broker.0);
             first.extend(last);
             first
         });
@@ -264,7 +389,10 @@ impl AdminClient {
     }
 
     async fn reassign(&self, orders: &[Order]) -> Result<(), LabError> {
-        let answer = self.controller.reassign(orders, ReplicationFactorChange::Forbidden, CALL_TIMEOUT).await;
+        let answer = self
+            .controller
+            .reassign(orders, ReplicationFactorChange::Forbidden, CALL_TIMEOUT)
+            .await;
         check_outcomes("reassign", answer.map(|answer| answer.body))
     }
 }
@@ -275,13 +403,19 @@ pub(crate) fn is_fully_in_sync(partition: &PartitionView) -> bool {
 
 fn describe_views(views: &[TopicView]) -> String {
     let describe = |view: &TopicView| {
-        let (in_sync, lagging): (Vec<_>, Vec<_>) =
-            view.partitions.iter().partition(|partition| is_fully_in_sync(partition));
+        let (in_sync, lagging): (Vec<_>, Vec<_>) = view
+            .partitions
+            .iter()
+            .partition(|partition| is_fully_in_sync(partition));
         let first: Vec<_> = lagging.iter().take(PARTITIONS_SHOWN_MAX).collect();
         match view.error {
             Some(error) => format!("{error:?}"),
             None if lagging.is_empty() => format!("{} in sync", in_sync.len()),
-            None => format!("{} in sync, {} not, such as {first:?}", in_sync.len(), lagging.len()),
+            None => format!(
+                "{} in sync, {} not, such as {first:?}",
+                in_sync.len(),
+                lagging.len()
+            ),
         }
     };
     if views.is_empty() {
@@ -292,28 +426,59 @@ fn describe_views(views: &[TopicView]) -> String {
 }
 
 fn topic_partitions(topic: &TopicView) -> impl Iterator<Item = TopicPartition> {
-    topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.clone(), partition.index))
+    topic
+        .partitions
+        .iter()
+        .map(|partition| TopicPartition::new(topic.name.clone(), partition.index))
 }
 
 fn reassignments(topic: &TopicView, change: impl Fn(&[i32]) -> Vec<i32>) -> Vec<Order> {
-    let changed = topic.partitions.iter().map(|partition| Some(change(&partition.replicas)));
-    topic_partitions(topic).zip(changed).map(|(partition, replicas)| Order { partition, replicas }).collect()
+    let changed = topic
+        .partitions
+        .iter()
+        .map(|partition| Some(change(&partition.replicas)));
+    topic_partitions(topic)
+        .zip(changed)
+        .map(|(partition, replicas)| Order {
+            partition,
+            replicas,
+        })
+        .collect()
 }
 
-fn check_outcomes(action: &str, answer: Result<Vec<PartitionOutcome>, WireError>) -> Result<(), LabError> {
-    let failed = |answer: String| LabError::Kafka { action: action.to_owned(), answer };
+fn check_outcomes(
+    action: &str,
+    answer: Result<Vec<PartitionOutcome>, WireError>,
+) -> Result<(), LabError> {
+    let failed = |answer: String| LabError::Kafka {
+        action: action.to_owned(),
+        answer,
+    };
     let outcomes = answer.map_err(|error| failed(error_chain(&error)))?;
-    match outcomes.iter().find_map(|outcome| outcome.error.map(|error| (&outcome.partition, error))) {
-        Some((partition, error)) => Err(failed(format!("{} of {}: {error:?}", partition.partition, partition.topic))),
+    match outcomes
+        .iter()
+        .find_map(|outcome| outcome.error.map(|error| (&outcome.partition, error)))
+    {
+        Some((partition, error)) => Err(failed(format!(
+            "{} of {}: {error:?}",
+            partition.partition, partition.topic
+        ))),
         None => Ok(()),
     }
 }
 
 /// Connects to a node of the lab's own cluster, with the right to change Kafka.
 pub(crate) async fn connect(address: SocketAddr) -> Result<Connection, WireError> {
-    let options =
-        Options { connect_within: VIEW_TIMEOUT, client_id: "tanist-lab".into(), ..Options::new(Rights::ReadWrite) };
-    Connection::open(&Endpoint::new(address.ip().to_string(), address.port()), &options).await
+    let options = Options {
+        connect_within: VIEW_TIMEOUT,
+        client_id: "tanist-lab".into(),
+        ..Options::new(Rights::ReadWrite)
+    };
+    Connection::open(
+        &Endpoint::new(address.ip().to_string(), address.port()),
+        &options,
+    )
+    .await
 }
 
 /// Returns an error and its causes on one line.
@@ -340,21 +505,40 @@ mod tests {
             leader: Some(1),
             leader_epoch: Some(0),
             replicas: vec![1, 2, 3],
-            isr: if index < in_sync { vec![1, 2, 3] } else { vec![1] },
+            isr: if index < in_sync {
+                vec![1, 2, 3]
+            } else {
+                vec![1]
+            },
             offline: vec![],
         };
         let partitions = (0..in_sync + not).map(partition).collect();
-        TopicView { name: "orders".to_owned(), id: uuid::Uuid::nil(), internal: false, error: None, partitions }
+        TopicView {
+            name: "orders".to_owned(),
+            id: uuid::Uuid::nil(),
+            internal: false,
+            error: None,
+            partitions,
+        }
     }
 
     #[test]
     fn message_names_only_a_few_of_many_unsynced_partitions() {
         assert_eq!(describe_views(&[]), "no broker answered");
-        assert_eq!(describe_views(&[view(2, 0), view(2_000, 0)]), "2 in sync; 2000 in sync");
+        assert_eq!(
+            describe_views(&[view(2, 0), view(2_000, 0)]),
+            "2 in sync; 2000 in sync"
+        );
         let text = describe_views(&[view(5, 1_995)]);
-        assert!(text.starts_with("5 in sync, 1995 not, such as [PartitionView { index: 5,"), "{text}");
+        assert!(
+            text.starts_with("5 in sync, 1995 not, such as [PartitionView { index: 5,"),
+            "{text}"
+        );
         assert!(text.len() < 1_000, "{}", text.len());
-        let unknown = TopicView { error: Some(ResponseError::UnknownTopicOrPartition), ..view(0, 0) };
+        let unknown = TopicView {
+            error: Some(ResponseError::UnknownTopicOrPartition),
+            ..view(0, 0)
+        };
         assert_eq!(describe_views(&[unknown]), "UnknownTopicOrPartition");
     }
 }

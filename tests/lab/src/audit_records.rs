@@ -25,22 +25,42 @@ pub(crate) fn parse_entries(output: &CommandOutput) -> Result<Vec<AuditEntry>, L
 
 /// Returns the index of the newest record, or 0 if there is none.
 pub(crate) async fn last_index(trio: &Trio, node: u8) -> Result<u64, LabError> {
-    let newest = parse_entries(&trio.run_command(node, &["audit", "list", "--last", "1", "-o", "json"]).await?)?;
+    let newest = parse_entries(
+        &trio
+            .run_command(node, &["audit", "list", "--last", "1", "-o", "json"])
+            .await?,
+    )?;
     Ok(newest.last().map_or(0, |entry| entry.index.0))
 }
 
-pub(crate) async fn read_since(trio: &Trio, node: u8, index: u64) -> Result<Vec<AuditEntry>, LabError> {
+pub(crate) async fn read_since(
+    trio: &Trio,
+    node: u8,
+    index: u64,
+) -> Result<Vec<AuditEntry>, LabError> {
     let next = index.saturating_add(1).to_string();
     let output = trio
-        .run_command(node, &["audit", "list", "--last", RECORDS_LISTED_MAX, "--since", &next, "-o", "json"])
+        .run_command(
+            node,
+            &[
+                "audit",
+                "list",
+                "--last",
+                RECORDS_LISTED_MAX,
+                "--since",
+                &next,
+                "-o",
+                "json",
+            ],
+        )
         .await?;
     let mut entries = parse_entries(&output)?;
     entries.retain(|entry| index < entry.index.0);
     Ok(entries)
 }
 
-/// Reads the records after `index` again and again until `find` returns a value. Returns `None` if that takes longer
-/// than `within`.
+/// Reads the records after `index` again and again until `find` returns a value. Returns `None` if
+/// that takes longer than `within`.
 pub(crate) async fn await_record<T>(
     trio: &Trio,
     node: u8,

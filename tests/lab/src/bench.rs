@@ -1,7 +1,7 @@
 //! Benchmarks on real clusters.
 //!
-//! Each run is stored at once as a line of JSON (`results`) and not repeated. The tables in BENCHMARKS.md are written
-//! from these lines (`page`).
+//! Each run is stored at once as a line of JSON (`results`) and not repeated. The tables in
+//! BENCHMARKS.md are written from these lines (`page`).
 
 pub mod clients;
 pub mod failover;

@@ -80,7 +80,8 @@ enum Command {
     },
     /// Measure how long producers cannot write after a broker fails, with and without Tanist
     BenchFailover(FailoverArgs),
-    /// Measure how long producers that are already connected cannot write, also after failures that Kafka does not see
+    /// Measure how long producers that are already connected cannot write, also after failures that
+    /// Kafka does not see
     BenchClients(ClientsArgs),
     /// Measure how much memory, CPU time and requests a Tanist node needs
     BenchNode(NodeArgs),
@@ -128,8 +129,16 @@ impl UpArgs {
         ClusterOptions {
             kafka: self.kafka,
             brokers: self.brokers,
-            kraft_mode: if self.combined { KraftMode::Combined } else { KraftMode::Isolated },
-            timeouts: if self.tuned { KafkaTimeouts::Tuned } else { KafkaTimeouts::Stock },
+            kraft_mode: if self.combined {
+                KraftMode::Combined
+            } else {
+                KraftMode::Isolated
+            },
+            timeouts: if self.tuned {
+                KafkaTimeouts::Tuned
+            } else {
+                KafkaTimeouts::Stock
+            },
             disk,
             settings: self.settings,
             dir: self.dir,
@@ -138,24 +147,57 @@ impl UpArgs {
     }
 }
 
-/// Runs the command line. Returns 0 if the command succeeded, 1 if it failed, and 2 for wrong usage.
+/// Runs the command line. Returns 0 if the command succeeded, 1 if it failed, and 2 for wrong
+/// usage.
 pub fn run() -> ExitCode {
     let command = Cli::parse().command;
     let runtime = tokio::runtime::Runtime::new().map_err(LabError::socket("start"));
-    let Err(error) = runtime.and_then(|runtime| runtime.block_on(execute(command))) else { return ExitCode::SUCCESS };
+    let Err(error) = runtime.and_then(|runtime| runtime.block_on(execute(command))) else {
+        return ExitCode::SUCCESS;
+    };
     eprintln!("tanist-lab: {}", error_chain(&error));
-    if matches!(error, LabError::Usage(_)) { ExitCode::from(2) } else { ExitCode::FAILURE }
+    if matches!(error, LabError::Usage(_)) {
+        ExitCode::from(2)
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 async fn execute(command: Command) -> Result<(), LabError> {
     match command {
         Command::Up(args) => up(args.options()).await,
-        Command::Fault { dir, fault, after, duration } => {
-            send_and_print(&dir, Request::Inject { fault, after, duration }).await
+        Command::Fault {
+            dir,
+            fault,
+            after,
+            duration,
+        } => {
+            send_and_print(
+                &dir,
+                Request::Inject {
+                    fault,
+                    after,
+                    duration,
+                },
+            )
+            .await
         }
         Command::Heal { dir, fault } => send_and_print(&dir, Request::Heal(fault)).await,
-        Command::Topic { dir, name, partitions, leader } => {
-            send_and_print(&dir, Request::Topic { name, partitions, leader }).await
+        Command::Topic {
+            dir,
+            name,
+            partitions,
+            leader,
+        } => {
+            send_and_print(
+                &dir,
+                Request::Topic {
+                    name,
+                    partitions,
+                    leader,
+                },
+            )
+            .await
         }
         Command::Status { dir } => {
             println!("{}", description_table(&Description::read(&dir)?));
@@ -176,7 +218,10 @@ async fn send_and_print(dir: &Path, request: Request) -> Result<(), LabError> {
             println!("{text}");
             Ok(())
         }
-        Reply::Refused(reason) => Err(LabError::Kafka { action: "change the cluster".to_owned(), answer: reason }),
+        Reply::Refused(reason) => Err(LabError::Kafka {
+            action: "change the cluster".to_owned(),
+            answer: reason,
+        }),
     }
 }
 
@@ -197,21 +242,42 @@ async fn up(options: ClusterOptions) -> Result<(), LabError> {
 fn description_table(description: &Description) -> Table {
     let mut table = Table::new();
     table.load_style(NOTHING);
-    let listeners: Vec<String> = Listener::all().map(|listener| listener.to_string()).collect();
-    let head = ["node", "rack", "pid"].map(str::to_owned).into_iter().chain(listeners.iter().cloned());
+    let listeners: Vec<String> = Listener::all()
+        .map(|listener| listener.to_string())
+        .collect();
+    let head = ["node", "rack", "pid"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(listeners.iter().cloned());
     table.set_header(head);
     let pid = |pid: Option<u32>| pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string());
-    let brokers = description
-        .brokers
-        .iter()
-        .map(|broker| (broker.id.to_string(), broker.rack.to_string(), pid(broker.pid), &broker.listeners));
-    let controllers = description
-        .controllers
-        .iter()
-        .map(|controller| (controller.id.to_string(), "-".to_owned(), pid(controller.pid), &controller.listeners));
+    let brokers = description.brokers.iter().map(|broker| {
+        (
+            broker.id.to_string(),
+            broker.rack.to_string(),
+            pid(broker.pid),
+            &broker.listeners,
+        )
+    });
+    let controllers = description.controllers.iter().map(|controller| {
+        (
+            controller.id.to_string(),
+            "-".to_owned(),
+            pid(controller.pid),
+            &controller.listeners,
+        )
+    });
     for (id, rack, pid, addresses) in brokers.chain(controllers) {
-        let address = |listener: &String| addresses.get(listener).map_or_else(|| "-".to_owned(), ToString::to_string);
-        table.add_row([id, rack, pid].into_iter().chain(listeners.iter().map(address)));
+        let address = |listener: &String| {
+            addresses
+                .get(listener)
+                .map_or_else(|| "-".to_owned(), ToString::to_string)
+        };
+        table.add_row(
+            [id, rack, pid]
+                .into_iter()
+                .chain(listeners.iter().map(address)),
+        );
     }
     table
 }

@@ -1,7 +1,8 @@
 //! Clients that measure what a fault does to producers and consumers.
 //!
-//! [`Probe`] measures when each partition accepts records again, without the caches of real clients. [`SteadyLoad`]
-//! shows what real clients experience. [`final_read`] checks that no acknowledged record was lost.
+//! [`Probe`] measures when each partition accepts records again, without the caches of real
+//! clients. [`SteadyLoad`] shows what real clients experience. [`final_read`] checks that no
+//! acknowledged record was lost.
 
 mod client_stats;
 mod java_producer;

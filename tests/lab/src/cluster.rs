@@ -1,6 +1,8 @@
-//! A running Kafka cluster: its processes, proxies and folder. `fault_injection` breaks and heals it.
+//! A running Kafka cluster: its processes, proxies and folder. `fault_injection` breaks and heals
+//! it.
 //!
-//! The proxies run on their own threads. Several tests, each with its own runtime, can therefore share a cluster.
+//! The proxies run on their own threads. Several tests, each with its own runtime, can therefore
+//! share a cluster.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,7 +27,8 @@ use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 use tanist_model::ids::BrokerEpoch;
 
-/// A Kafka cluster on this machine. Dropping it kills its processes and removes its temporary files.
+/// A Kafka cluster on this machine. Dropping it kills its processes and removes its temporary
+/// files.
 #[derive(Debug)]
 pub struct Cluster {
     pub(crate) options: ClusterOptions,
@@ -63,15 +66,23 @@ impl Cluster {
         options.check()?;
         let cluster = tokio::task::spawn_blocking(move || Self::prepare(options))
             .await
-            .map_err(|error| LabError::Usage(format!("the task that prepares the cluster panicked: {error}")))??;
+            .map_err(|error| {
+                LabError::Usage(format!(
+                    "the task that prepares the cluster panicked: {error}"
+                ))
+            })??;
         for id in cluster.nodes.keys() {
             cluster.spawn(*id)?;
         }
         let deadline = clock::now() + START_TIMEOUT;
         for id in cluster.nodes.keys() {
-            cluster.await_node_ready(*id, deadline.saturating_duration_since(clock::now())).await?;
+            cluster
+                .await_node_ready(*id, deadline.saturating_duration_since(clock::now()))
+                .await?;
         }
-        cluster.await_all_brokers_listed(deadline.saturating_duration_since(clock::now())).await?;
+        cluster
+            .await_all_brokers_listed(deadline.saturating_duration_since(clock::now()))
+            .await?;
         if !cluster.options.logins.is_empty() {
             cluster.create_user().await?;
         }
@@ -97,30 +108,49 @@ impl Cluster {
     }
 
     pub fn brokers(&self) -> Vec<BrokerId> {
-        self.nodes.iter().filter(|(_, node)| node.roles.is_broker()).map(|(id, _)| BrokerId(*id)).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, node)| node.roles.is_broker())
+            .map(|(id, _)| BrokerId(*id))
+            .collect()
     }
 
     pub fn controller_ids(&self) -> Vec<ControllerId> {
-        self.nodes.iter().filter(|(_, node)| node.roles.is_controller()).map(|(id, _)| ControllerId(*id)).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, node)| node.roles.is_controller())
+            .map(|(id, _)| ControllerId(*id))
+            .collect()
     }
 
     /// Returns each broker's advertised address on this listener, which is the address of a proxy.
     pub fn bootstrap(&self, listener: Listener) -> Vec<SocketAddr> {
-        self.brokers().into_iter().filter_map(|broker| self.broker_address(broker, listener)).collect()
+        self.brokers()
+            .into_iter()
+            .filter_map(|broker| self.broker_address(broker, listener))
+            .collect()
     }
 
-    /// Returns a broker's advertised address on this listener, or `None` if there is no such broker.
+    /// Returns a broker's advertised address on this listener, or `None` if there is no such
+    /// broker.
     pub fn broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
         self.links.advertised(Route::Client(broker, listener))
     }
 
     /// Returns the direct address of each controller. Network faults do not affect it.
     pub fn controller_addresses(&self) -> Vec<SocketAddr> {
-        self.links.controllers().map(|(_, address)| address).collect()
+        self.links
+            .controllers()
+            .map(|(_, address)| address)
+            .collect()
     }
 
     /// Returns a broker's direct address on this listener. Network faults do not affect it.
-    pub fn direct_broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
+    pub fn direct_broker_address(
+        &self,
+        broker: BrokerId,
+        listener: Listener,
+    ) -> Option<SocketAddr> {
         self.links.direct(Route::Client(broker, listener))
     }
 
@@ -134,11 +164,17 @@ impl Cluster {
     }
 
     pub fn broker_pid(&self, broker: BrokerId) -> Option<u32> {
-        self.process(broker.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
+        self.process(broker.0)
+            .ok()
+            .filter(|process| process.exit_status().is_none())
+            .map(|process| process.pid())
     }
 
     pub fn controller_pid(&self, controller: ControllerId) -> Option<u32> {
-        self.process(controller.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
+        self.process(controller.0)
+            .ok()
+            .filter(|process| process.exit_status().is_none())
+            .map(|process| process.pid())
     }
 
     /// Returns the epoch with which the broker last registered, according to its own log.
@@ -149,7 +185,12 @@ impl Cluster {
             .find_map(|line| line.split("Successfully registered broker").nth(1))
             .and_then(|rest| rest.split("with broker epoch").nth(1))
             .and_then(|rest| rest.split_whitespace().next())
-            .and_then(|digits| digits.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().ok())
+            .and_then(|digits| {
+                digits
+                    .trim_end_matches(|c: char| !c.is_ascii_digit())
+                    .parse()
+                    .ok()
+            })
             .map(BrokerEpoch)
             .ok_or_else(|| LabError::Kafka {
                 action: format!("find the broker epoch of {broker}"),
@@ -190,19 +231,38 @@ impl Cluster {
     /// Starts a node's process unless it is running. Does not wait until the node is ready.
     pub(crate) fn spawn(&self, id: i32) -> Result<(), LabError> {
         let node = self.node(id)?;
-        let mut incarnation = node.incarnation.lock().unwrap_or_else(PoisonError::into_inner);
-        if incarnation.as_ref().is_some_and(|incarnation| incarnation.process.exit_status().is_none()) {
+        let mut incarnation = node
+            .incarnation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if incarnation
+            .as_ref()
+            .is_some_and(|incarnation| incarnation.process.exit_status().is_none())
+        {
             return Ok(());
         }
         let log = node.folder.join("server.log");
-        let log_from = fs::metadata(&log).map_or(0, |meta| usize::try_from(meta.len()).unwrap_or(usize::MAX));
-        let (niceness, heap) = if node.roles.is_broker() { (0, "-Xmx320m") } else { (HIGH_PRIORITY, "-Xmx192m") };
+        let log_from =
+            fs::metadata(&log).map_or(0, |meta| usize::try_from(meta.len()).unwrap_or(usize::MAX));
+        let (niceness, heap) = if node.roles.is_broker() {
+            (0, "-Xmx320m")
+        } else {
+            (HIGH_PRIORITY, "-Xmx192m")
+        };
         let mut program: Vec<String> =
-            ["nice", "-n", &niceness.to_string(), "java", "-Xms64m", heap].map(str::to_owned).to_vec();
+            ["nice", "-n", &niceness.to_string(), "java", "-Xms64m", heap]
+                .map(str::to_owned)
+                .to_vec();
         program.extend(JVM_OPTIONS.map(str::to_owned));
-        program.push(format!("-Djdk.net.hosts.file={}", node.folder.join("hosts").display()));
+        program.push(format!(
+            "-Djdk.net.hosts.file={}",
+            node.folder.join("hosts").display()
+        ));
         program.extend(self.jars.java_arguments());
-        program.extend(["kafka.Kafka".to_owned(), node.folder.join("node.properties").display().to_string()]);
+        program.extend([
+            "kafka.Kafka".to_owned(),
+            node.folder.join("node.properties").display().to_string(),
+        ]);
         let process = Arc::new(self.spawner.spawn(&format!("node {id}"), &program, &log)?);
         *incarnation = Some(ProcessIncarnation { process, log_from });
         Ok(())
@@ -232,21 +292,47 @@ impl Cluster {
             let node_folder = folder.path().join(format!("node-{id}"));
             let mount = node_folder.join("disk");
             fs::create_dir_all(&mount).map_err(LabError::file("make", &mount))?;
-            let disk = if role.is_broker() { options.disk } else { DiskKind::Folder };
+            let disk = if role.is_broker() {
+                options.disk
+            } else {
+                DiskKind::Folder
+            };
             let volume = Volume::make(disk, &node_folder, &mount, &spawner)?;
             // Kafka would take `lost+found` in the root of a file system for a broken partition.
             for data in options.log_directories(&node_folder) {
                 fs::create_dir_all(&data).map_err(LabError::file("make", &data))?;
             }
             let write = |name: &str, text: String| {
-                fs::write(node_folder.join(name), text).map_err(LabError::file("write", node_folder.join(name)))
+                fs::write(node_folder.join(name), text)
+                    .map_err(LabError::file("write", node_folder.join(name)))
             };
-            write("node.properties", settings::properties(&options, &links, id, role, &node_folder, &secrets))?;
+            write(
+                "node.properties",
+                settings::properties(&options, &links, id, role, &node_folder, &secrets),
+            )?;
             write("hosts", settings::hosts(&options, id))?;
-            nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
+            nodes.insert(
+                id,
+                Node {
+                    roles: role,
+                    folder: node_folder,
+                    incarnation: Mutex::new(None),
+                    volume,
+                },
+            );
         }
         let cluster_id = format::format_log_folders(&jars, &nodes, &options)?;
-        Ok(Self { options, links, nodes, cluster_id, secrets, jars, spawner, runtime: Some(runtime), folder })
+        Ok(Self {
+            options,
+            links,
+            nodes,
+            cluster_id,
+            secrets,
+            jars,
+            spawner,
+            runtime: Some(runtime),
+            folder,
+        })
     }
 
     async fn await_node_ready(&self, id: i32, within: Duration) -> Result<(), LabError> {
@@ -269,11 +355,18 @@ impl Cluster {
     }
 
     fn node(&self, id: i32) -> Result<&Node, LabError> {
-        self.nodes.get(&id).ok_or_else(|| LabError::Usage(format!("this cluster has no node {id}")))
+        self.nodes
+            .get(&id)
+            .ok_or_else(|| LabError::Usage(format!("this cluster has no node {id}")))
     }
 
     fn incarnation(&self, id: i32) -> Result<ProcessIncarnation, LabError> {
-        let incarnation = self.node(id)?.incarnation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let incarnation = self
+            .node(id)?
+            .incarnation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         incarnation.ok_or_else(|| LabError::Usage(format!("node {id} was never started")))
     }
 }
@@ -284,7 +377,10 @@ impl Drop for Cluster {
             if let Some(volume) = &node.volume {
                 volume.end_stalls();
             }
-            let mut incarnation = node.incarnation.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut incarnation = node
+                .incarnation
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             // Dropping the last reference kills and reaps the process.
             *incarnation = None;
         }
@@ -305,8 +401,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// JVM options for a fast start and a small heap, so that six JVMs fit on a small machine.
 ///
-/// Linux closes the connections of a killed process only after it has freed its memory. Huge pages make this faster, so
-/// that clients notice the failure earlier. `tests/setup/death.py` measures it.
+/// Linux closes the connections of a killed process only after it has freed its memory. Huge pages
+/// make this faster, so that clients notice the failure earlier. `tests/setup/death.py` measures
+/// it.
 pub(crate) const JVM_OPTIONS: [&str; 7] = [
     "-Xss512k",
     "-XX:+UseSerialGC",

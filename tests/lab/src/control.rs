@@ -1,5 +1,5 @@
-//! Lets `tanist-lab` commands control a cluster that runs in another terminal. They connect to a socket in the
-//! cluster's folder.
+//! Lets `tanist-lab` commands control a cluster that runs in another terminal. They connect to a
+//! socket in the cluster's folder.
 //!
 //! Each connection carries one line of JSON in each direction.
 
@@ -26,7 +26,8 @@ pub const DESCRIPTION_FILE: &str = "lab.json";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
-    /// Inject a fault. The reply is sent when the fault has begun, or has ended if it has a duration.
+    /// Inject a fault. The reply is sent when the fault has begun, or has ended if it has a
+    /// duration.
     Inject {
         fault: Fault,
         after: Duration,
@@ -85,14 +86,19 @@ impl Description {
             rack: settings::rack(id),
             pid: cluster.broker_pid(id),
             listeners: Listener::all()
-                .filter_map(|listener| Some((listener.to_string(), cluster.broker_address(id, listener)?)))
+                .filter_map(|listener| {
+                    Some((listener.to_string(), cluster.broker_address(id, listener)?))
+                })
                 .collect(),
         });
-        let controllers = cluster.links.controllers().map(|(id, address)| ControllerEntry {
-            id,
-            pid: cluster.controller_pid(id),
-            listeners: [(Listener::Clients.to_string(), address)].into(),
-        });
+        let controllers = cluster
+            .links
+            .controllers()
+            .map(|(id, address)| ControllerEntry {
+                id,
+                pid: cluster.controller_pid(id),
+                listeners: [(Listener::Clients.to_string(), address)].into(),
+            });
         Self {
             cluster_id: cluster.cluster_id().to_owned(),
             kafka: cluster.options().kafka.clone(),
@@ -105,7 +111,10 @@ impl Description {
     pub fn read(dir: &Path) -> Result<Self, LabError> {
         let path = dir.join(DESCRIPTION_FILE);
         let not_running = |reason: String| {
-            LabError::Usage(format!("no cluster in {}: {reason}; start one with `tanist-lab up --dir`", dir.display()))
+            LabError::Usage(format!(
+                "no cluster in {}: {reason}; start one with `tanist-lab up --dir`",
+                dir.display()
+            ))
         };
         let text = fs::read_to_string(&path).map_err(|error| not_running(error.to_string()))?;
         serde_json::from_str(&text).map_err(|error| not_running(error.to_string()))
@@ -122,8 +131,13 @@ pub(crate) struct ControlServer {
 impl ControlServer {
     pub(crate) fn open(cluster: Cluster) -> Result<Self, LabError> {
         let path = cluster.folder().join(SOCKET_FILE);
-        let listener = UnixListener::bind(&path).map_err(LabError::socket(format!("listen at {}", path.display())))?;
-        let control = Self { cluster, listener, active_faults: Mutex::new(Vec::new()) };
+        let listener = UnixListener::bind(&path)
+            .map_err(LabError::socket(format!("listen at {}", path.display())))?;
+        let control = Self {
+            cluster,
+            listener,
+            active_faults: Mutex::new(Vec::new()),
+        };
         control.write_description()?;
         Ok(control)
     }
@@ -134,7 +148,11 @@ impl ControlServer {
 
     pub(crate) async fn serve(&self) -> Result<(), LabError> {
         loop {
-            let (stream, _) = self.listener.accept().await.map_err(LabError::socket("accept a command"))?;
+            let (stream, _) = self
+                .listener
+                .accept()
+                .await
+                .map_err(LabError::socket("accept a command"))?;
             // An invalid command or a broken connection must not stop the cluster.
             if let Ok(Request::Down) = self.answer(stream).await {
                 return Ok(());
@@ -145,21 +163,33 @@ impl ControlServer {
     async fn answer(&self, mut stream: UnixStream) -> Result<Request, LabError> {
         let read = || LabError::socket("read a command");
         let mut line = String::new();
-        BufReader::new(&mut stream).read_line(&mut line).await.map_err(read())?;
-        let request: Request = serde_json::from_str(&line).map_err(|error| LabError::Usage(error.to_string()))?;
+        BufReader::new(&mut stream)
+            .read_line(&mut line)
+            .await
+            .map_err(read())?;
+        let request: Request =
+            serde_json::from_str(&line).map_err(|error| LabError::Usage(error.to_string()))?;
         let reply = match self.execute(&request).await {
             Ok(done) => Reply::Done(done),
             Err(error) => Reply::Refused(error_chain(&error)),
         };
-        let mut text = serde_json::to_string(&reply).map_err(|error| LabError::Usage(error.to_string()))?;
+        let mut text =
+            serde_json::to_string(&reply).map_err(|error| LabError::Usage(error.to_string()))?;
         text.push('\n');
-        stream.write_all(text.as_bytes()).await.map_err(LabError::socket("answer a command"))?;
+        stream
+            .write_all(text.as_bytes())
+            .await
+            .map_err(LabError::socket("answer a command"))?;
         Ok(request)
     }
 
     async fn execute(&self, request: &Request) -> Result<String, LabError> {
         match request {
-            Request::Inject { fault, after, duration } => {
+            Request::Inject {
+                fault,
+                after,
+                duration,
+            } => {
                 time::sleep(*after).await;
                 self.cluster.inject(fault)?;
                 if let Some(duration) = duration {
@@ -168,25 +198,46 @@ impl ControlServer {
                     self.write_description()?;
                     return Ok(format!("injected and healed: {fault}"));
                 }
-                self.active_faults.lock().unwrap_or_else(PoisonError::into_inner).push(fault.clone());
+                self.active_faults
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .push(fault.clone());
                 Ok(format!("injected: {fault}"))
             }
             Request::Heal(named) => {
-                let mut active_faults = self.active_faults.lock().unwrap_or_else(PoisonError::into_inner);
-                let healed = named.as_ref().map_or_else(|| active_faults.clone(), |fault| vec![fault.clone()]);
-                healed.iter().try_for_each(|fault| self.cluster.heal(fault))?;
+                let mut active_faults = self
+                    .active_faults
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                let healed = named
+                    .as_ref()
+                    .map_or_else(|| active_faults.clone(), |fault| vec![fault.clone()]);
+                healed
+                    .iter()
+                    .try_for_each(|fault| self.cluster.heal(fault))?;
                 active_faults.retain(|fault| !healed.contains(fault));
                 drop(active_faults);
                 self.write_description()?;
                 Ok(format!("healed: {}", fault_list(&healed)))
             }
-            Request::Topic { name, partitions, leader } => {
+            Request::Topic {
+                name,
+                partitions,
+                leader,
+            } => {
                 let plan = TopicPlan::led_by(name, *leader, *partitions, &self.cluster.brokers());
                 let topic = self.cluster.create_topic(&plan).await?;
-                Ok(format!("{name}: {} partitions, led by {leader}, every replica in sync", topic.partitions.len()))
+                Ok(format!(
+                    "{name}: {} partitions, led by {leader}, every replica in sync",
+                    topic.partitions.len()
+                ))
             }
             Request::Status => {
-                let active_faults = self.active_faults.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let active_faults = self
+                    .active_faults
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .clone();
                 Ok(format!("active faults: {}", fault_list(&active_faults)))
             }
             Request::Down => Ok("cluster stopped".to_owned()),
@@ -215,16 +266,30 @@ impl Drop for ControlServer {
 
 fn fault_list(faults: &[Fault]) -> String {
     let texts: Vec<String> = faults.iter().map(ToString::to_string).collect();
-    if texts.is_empty() { "none".to_owned() } else { texts.join("; ") }
+    if texts.is_empty() {
+        "none".to_owned()
+    } else {
+        texts.join("; ")
+    }
 }
 
 pub async fn send_request(dir: &Path, request: &Request) -> Result<Reply, LabError> {
-    let no_answer = |error: String| LabError::Usage(format!("no cluster answers in {}: {error}", dir.display()));
-    let mut stream = UnixStream::connect(dir.join(SOCKET_FILE)).await.map_err(|error| no_answer(error.to_string()))?;
+    let no_answer = |error: String| {
+        LabError::Usage(format!("no cluster answers in {}: {error}", dir.display()))
+    };
+    let mut stream = UnixStream::connect(dir.join(SOCKET_FILE))
+        .await
+        .map_err(|error| no_answer(error.to_string()))?;
     let mut text = serde_json::to_string(request).map_err(|error| no_answer(error.to_string()))?;
     text.push('\n');
-    stream.write_all(text.as_bytes()).await.map_err(|error| no_answer(error.to_string()))?;
+    stream
+        .write_all(text.as_bytes())
+        .await
+        .map_err(|error| no_answer(error.to_string()))?;
     let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).await.map_err(|error| no_answer(error.to_string()))?;
+    BufReader::new(stream)
+        .read_line(&mut line)
+        .await
+        .map_err(|error| no_answer(error.to_string()))?;
     serde_json::from_str(&line).map_err(|error| no_answer(error.to_string()))
 }

@@ -1,6 +1,8 @@
-//! `tanist-lab demo`: kills brokers of a real Kafka cluster, shows how Tanist reacts, and proves that no record was lost.
+//! `tanist-lab demo`: kills brokers of a real Kafka cluster, shows how Tanist reacts, and proves
+//! that no record was lost.
 //!
-//! The output is short. It comes from the audit log, from a client that measures when writes work again, and from a final read.
+//! The output is short. It comes from the audit log, from a client that measures when writes work
+//! again, and from a final read.
 
 mod failover_report;
 mod testbed;
@@ -65,7 +67,11 @@ async fn play(args: &DemoArgs) -> Result<(), LabError> {
     println!("\n2  Broker {first} starts again and gets its partitions back");
     testbed.failback(FIRST_FAILURE).await?;
 
-    println!("\n3  Tanist's leader is killed, then broker {second}, leader of {PARTITIONS} other partitions");
+    println!(
+        "\n\
+         3  Tanist's leader is killed, then broker {second}, leader of {PARTITIONS} other \
+         partitions"
+    );
     testbed.kill_tanist_leader().await?;
     testbed.failover(SECOND_FAILURE).await?;
 
@@ -77,7 +83,9 @@ async fn play(args: &DemoArgs) -> Result<(), LabError> {
         // `run` waits for Ctrl-C.
         std::future::pending::<()>().await;
     }
-    println!("\nTo see how Tanist decided, run `make demo KEEP=1` and then `tanist why {incident}`.");
+    println!(
+        "\nTo see how Tanist decided, run `make demo KEEP=1` and then `tanist why {incident}`."
+    );
     Ok(())
 }
 

@@ -1,7 +1,8 @@
 //! Runs the test table of `tanist_sim::differential` on real Kafka and records the results.
 //!
-//! Several batches share a cluster, each with its own topics. After a failed batch, the next one gets a new cluster.
-//! Recorded results are not measured again, so an interrupted recording can continue.
+//! Several batches share a cluster, each with its own topics. After a failed batch, the next one
+//! gets a new cluster. Recorded results are not measured again, so an interrupted recording can
+//! continue.
 
 mod active_controller;
 mod batch_runner;
@@ -53,29 +54,49 @@ const ATTEMPTS: u32 = 2;
 
 pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
     let end = args.within.map(|within| clock::now() + within);
-    let known: BTreeSet<String> = CellBatch::all().iter().map(|batch| batch.state.to_string()).collect();
+    let known: BTreeSet<String> = CellBatch::all()
+        .iter()
+        .map(|batch| batch.state.to_string())
+        .collect();
     if let Some(unknown) = args.state.iter().find(|name| !known.contains(*name)) {
         let names: Vec<&str> = known.iter().map(String::as_str).collect();
-        return Err(LabError::Usage(format!("unknown state {unknown:?}; use one of {}", names.join(", "))));
+        return Err(LabError::Usage(format!(
+            "unknown state {unknown:?}; use one of {}",
+            names.join(", ")
+        )));
     }
-    args.kafka.iter().try_for_each(|kafka| simulated_version(kafka).map(|_| ()))?;
+    args.kafka
+        .iter()
+        .try_for_each(|kafka| simulated_version(kafka).map(|_| ()))?;
     for kafka in &args.kafka {
         let path = args.record.join(format!("kafka-{kafka}.ndjson"));
         let mut recording = read(&path)?;
         let mut todo: Vec<CellBatch> = CellBatch::all();
         todo.retain(|batch| args.state.is_empty() || args.state.contains(&batch.state.to_string()));
-        let recorded =
-            |batch: &CellBatch| batch.cells.iter().all(|cell| recording.cells.contains_key(&(batch.state, *cell)));
+        let recorded = |batch: &CellBatch| {
+            batch
+                .cells
+                .iter()
+                .all(|cell| recording.cells.contains_key(&(batch.state, *cell)))
+        };
         todo.retain(|batch| args.again || !recorded(batch));
         for cluster_kind in ClusterKind::ALL {
-            let batches: Vec<&CellBatch> =
-                todo.iter().filter(|batch| batch.state.cluster_kind() == cluster_kind).collect();
+            let batches: Vec<&CellBatch> = todo
+                .iter()
+                .filter(|batch| batch.state.cluster_kind() == cluster_kind)
+                .collect();
             let mut store = |lines: Vec<CellRecord>| {
-                recording.cells.extend(lines.into_iter().map(|line| ((line.state, line.action), line)));
+                recording.cells.extend(
+                    lines
+                        .into_iter()
+                        .map(|line| ((line.state, line.action), line)),
+                );
                 write(&path, &recording)
             };
             match run_batches(kafka, cluster_kind, &batches, end, &mut store).await {
-                Err(LabError::Skipped(reason)) => println!("skipped: {} batches: {reason}", batches.len()),
+                Err(LabError::Skipped(reason)) => {
+                    println!("skipped: {} batches: {reason}", batches.len())
+                }
                 result => result?,
             }
         }
@@ -106,12 +127,22 @@ async fn run_batches(
                 Ok(lines) => {
                     let cells = lines.len();
                     store(lines)?;
-                    eprintln!("{kafka} {} {:?}: {cells} cells in {:?}", batch.state, batch.group, began.elapsed());
+                    eprintln!(
+                        "{kafka} {} {:?}: {cells} cells in {:?}",
+                        batch.state,
+                        batch.group,
+                        began.elapsed()
+                    );
                     current = Some((runner, since));
                     break;
                 }
                 Err(error) => {
-                    eprintln!("{kafka} {} {:?}: attempt {attempt}: {}", batch.state, batch.group, error_chain(&error));
+                    eprintln!(
+                        "{kafka} {} {:?}: attempt {attempt}: {}",
+                        batch.state,
+                        batch.group,
+                        error_chain(&error)
+                    );
                     if attempt == ATTEMPTS {
                         return Err(error);
                     }
@@ -124,26 +155,54 @@ async fn run_batches(
 
 fn simulated_version(kafka: &str) -> Result<Version, LabError> {
     Version::from_release(kafka).ok_or_else(|| {
-        LabError::Usage(format!("the simulator has no model of Kafka {kafka}: use 4.4, 4.3, 4.1 or 3.9"))
+        LabError::Usage(format!(
+            "the simulator has no model of Kafka {kafka}: use 4.4, 4.3, 4.1 or 3.9"
+        ))
     })
 }
 
 async fn start(kafka: &str, cluster_kind: ClusterKind) -> Result<BatchRunner, LabError> {
     let version = simulated_version(kafka)?;
-    BatchRunner::of(Cluster::start(cluster_options(kafka, cluster_kind)).await?, version).await
+    BatchRunner::of(
+        Cluster::start(cluster_options(kafka, cluster_kind)).await?,
+        version,
+    )
+    .await
 }
 
 fn cluster_options(kafka: &str, cluster_kind: ClusterKind) -> ClusterOptions {
-    let tuned = ClusterOptions { kafka: kafka.to_owned(), ..ClusterOptions::tuned() };
-    let stock = ClusterOptions { timeouts: KafkaTimeouts::Stock, ..tuned.clone() };
-    let rebalance = format!("leader.imbalance.check.interval.seconds={}", REBALANCE_INTERVAL.as_secs());
+    let tuned = ClusterOptions {
+        kafka: kafka.to_owned(),
+        ..ClusterOptions::tuned()
+    };
+    let stock = ClusterOptions {
+        timeouts: KafkaTimeouts::Stock,
+        ..tuned.clone()
+    };
+    let rebalance = format!(
+        "leader.imbalance.check.interval.seconds={}",
+        REBALANCE_INTERVAL.as_secs()
+    );
     match cluster_kind {
         ClusterKind::Tuned => tuned,
-        ClusterKind::TunedFreezable => ClusterOptions { disk: DiskKind::Freezable, ..tuned },
-        ClusterKind::TunedStallable => ClusterOptions { disk: DiskKind::Stallable, ..tuned },
-        ClusterKind::TunedBalancing => ClusterOptions { settings: vec![rebalance], ..tuned },
+        ClusterKind::TunedFreezable => ClusterOptions {
+            disk: DiskKind::Freezable,
+            ..tuned
+        },
+        ClusterKind::TunedStallable => ClusterOptions {
+            disk: DiskKind::Stallable,
+            ..tuned
+        },
+        ClusterKind::TunedBalancing => ClusterOptions {
+            settings: vec![rebalance],
+            ..tuned
+        },
         ClusterKind::Stock => stock,
-        ClusterKind::Combined => ClusterOptions { disk: DiskKind::Freezable, kraft_mode: KraftMode::Combined, ..stock },
+        ClusterKind::Combined => ClusterOptions {
+            disk: DiskKind::Freezable,
+            kraft_mode: KraftMode::Combined,
+            ..stock
+        },
     }
 }
 
@@ -166,12 +225,16 @@ fn read(path: &Path) -> Result<Recording, LabError> {
         return Ok(Recording::default());
     }
     let text = fs::read_to_string(path).map_err(LabError::file("read", path))?;
-    Recording::read(&text).map_err(|error| LabError::Usage(format!("{}: {}", path.display(), error_chain(&error))))
+    Recording::read(&text)
+        .map_err(|error| LabError::Usage(format!("{}: {}", path.display(), error_chain(&error))))
 }
 
-/// Writes to a temporary file and renames it, so that an interrupted run does not damage the recording.
+/// Writes to a temporary file and renames it, so that an interrupted run does not damage the
+/// recording.
 fn write(path: &Path, recording: &Recording) -> Result<(), LabError> {
-    let text = recording.write().map_err(|error| LabError::Usage(format!("cannot write a line: {error}")))?;
+    let text = recording
+        .write()
+        .map_err(|error| LabError::Usage(format!("cannot write a line: {error}")))?;
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(LabError::file("make", folder))?;
     }

@@ -1,8 +1,8 @@
 //! Disks that can stall, for brokers' log directories. They need root.
 //!
-//! [`DiskKind::Freezable`] is an ext4 image behind a loop device, and `fsfreeze` blocks writers at once.
-//! [`DiskKind::Stallable`] is a block device served by nbdkit and nbdfuse. SIGSTOP of nbdkit stalls it below the page
-//! cache, as a failing disk does.
+//! [`DiskKind::Freezable`] is an ext4 image behind a loop device, and `fsfreeze` blocks writers at
+//! once. [`DiskKind::Stallable`] is a block device served by nbdkit and nbdfuse. SIGSTOP of nbdkit
+//! stalls it below the page cache, as a failing disk does.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,8 @@ use tanist::adapters::clock;
 #[derive(Debug)]
 pub(crate) struct Volume {
     mount: PathBuf,
-    /// Unmounts the file system when dropped. Declared before `device`, which must still work at that time.
+    /// Unmounts the file system when dropped. Declared before `device`, which must still work at
+    /// that time.
     _cleanup: CleanupProcess,
     device: Device,
 }
@@ -59,37 +60,75 @@ impl Volume {
             DiskKind::Stallable => true,
         };
         if !geteuid().is_root() {
-            return Err(LabError::Skipped("disk faults mount file systems, which needs root".to_owned()));
+            return Err(LabError::Skipped(
+                "disk faults mount file systems, which needs root".to_owned(),
+            ));
         }
         let image = work_folder.join("disk.img");
-        File::create(&image).and_then(|file| file.set_len(IMAGE_BYTES)).map_err(LabError::file("make", &image))?;
+        File::create(&image)
+            .and_then(|file| file.set_len(IMAGE_BYTES))
+            .map_err(LabError::file("make", &image))?;
         let cleanup = CleanupProcess::start(work_folder, mount)?;
-        let device = if stallable { Self::stallable(work_folder, &image, spawner)? } else { Device::Loop };
+        let device = if stallable {
+            Self::stallable(work_folder, &image, spawner)?
+        } else {
+            Device::Loop
+        };
         let block = match device {
             Device::Loop => image,
             Device::Stallable { .. } => work_folder.join("window").join("nbd"),
         };
-        run_tool("mkfs.ext4", &["-q", "-F", "-E", "lazy_itable_init=1,lazy_journal_init=1", &text(&block)])?;
+        run_tool(
+            "mkfs.ext4",
+            &[
+                "-q",
+                "-F",
+                "-E",
+                "lazy_itable_init=1,lazy_journal_init=1",
+                &text(&block),
+            ],
+        )?;
         run_tool("mount", &["-o", "loop", &text(&block), &text(mount)])?;
-        Ok(Some(Self { mount: mount.to_owned(), _cleanup: cleanup, device }))
+        Ok(Some(Self {
+            mount: mount.to_owned(),
+            _cleanup: cleanup,
+            device,
+        }))
     }
 
-    fn stallable(work_folder: &Path, image: &Path, spawner: &ProcessSpawner) -> Result<Device, LabError> {
-        for (program, argument) in [("nbdkit", "--version"), ("nbdfuse", "--version"), ("fusermount3", "--version")] {
+    fn stallable(
+        work_folder: &Path,
+        image: &Path,
+        spawner: &ProcessSpawner,
+    ) -> Result<Device, LabError> {
+        for (program, argument) in [
+            ("nbdkit", "--version"),
+            ("nbdfuse", "--version"),
+            ("fusermount3", "--version"),
+        ] {
             run_tool(program, &[argument])?;
         }
-        let (socket, mount_folder, log) =
-            (work_folder.join("disk.sock"), work_folder.join("window"), work_folder.join("disk.log"));
+        let (socket, mount_folder, log) = (
+            work_folder.join("disk.sock"),
+            work_folder.join("window"),
+            work_folder.join("disk.log"),
+        );
         std::fs::create_dir_all(&mount_folder).map_err(LabError::file("make", &mount_folder))?;
         let words = |line: &[&str]| line.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let disk =
-            spawner.spawn("nbdkit", &words(&["nbdkit", "-f", "-U", &text(&socket), "file", &text(image)]), &log)?;
+        let disk = spawner.spawn(
+            "nbdkit",
+            &words(&["nbdkit", "-f", "-U", &text(&socket), "file", &text(image)]),
+            &log,
+        )?;
         wait_until("nbdkit to listen", &disk, || socket.exists())?;
         let file = mount_folder.join("nbd");
         let show = words(&["nbdfuse", &text(&file), "--unix", &text(&socket)]);
         let shown = spawner.spawn("nbdfuse", &show, &log)?;
         wait_until("nbdfuse to show the disk", &shown, || file.exists())?;
-        Ok(Device::Stallable { server: Arc::new(disk), _file_view: Arc::new(shown) })
+        Ok(Device::Stallable {
+            server: Arc::new(disk),
+            _file_view: Arc::new(shown),
+        })
     }
 
     /// Freezes the file system. Writers block at once.
@@ -101,7 +140,8 @@ impl Volume {
         run_tool("fsfreeze", &["--unfreeze", &text(&self.mount)])
     }
 
-    /// Writes the page cache to the device. The file system then leaves the device alone until its next commit.
+    /// Writes the page cache to the device. The file system then leaves the device alone until its
+    /// next commit.
     pub(crate) fn sync(&self) -> Result<(), LabError> {
         run_tool("sync", &["--file-system", &text(&self.mount)])
     }
@@ -124,13 +164,13 @@ impl Volume {
     }
 }
 
-/// A shell process that unfreezes and unmounts the file system when its standard input closes. This also happens if the
-/// lab is killed.
+/// A shell process that unfreezes and unmounts the file system when its standard input closes. This
+/// also happens if the lab is killed.
 #[derive(Debug)]
 struct CleanupProcess(Child);
 
-/// `$1` is the mount point, `$2` the folder of nbdfuse and `$3` the image. Writers may need a moment to exit, so the
-/// script tries to unmount for 5 s. The lazy unmount then always succeeds.
+/// `$1` is the mount point, `$2` the folder of nbdfuse and `$3` the image. Writers may need a
+/// moment to exit, so the script tries to unmount for 5 s. The lazy unmount then always succeeds.
 const CLEANUP_SCRIPT: &str = r#"
 trap '' INT TERM HUP
 cat >/dev/null
@@ -144,7 +184,11 @@ rm -f "$3"
 
 impl CleanupProcess {
     fn start(work_folder: &Path, mount: &Path) -> Result<Self, LabError> {
-        let paths = [mount.to_owned(), work_folder.join("window"), work_folder.join("disk.img")];
+        let paths = [
+            mount.to_owned(),
+            work_folder.join("window"),
+            work_folder.join("disk.img"),
+        ];
         Command::new("sh")
             .args(["-c", CLEANUP_SCRIPT, "lab-cleanup"])
             .args(paths)
@@ -153,13 +197,18 @@ impl CleanupProcess {
             .stderr(Stdio::null())
             .spawn()
             .map(Self)
-            .map_err(|source| LabError::ProgramMissing { program: "sh", package: "dash", source })
+            .map_err(|source| LabError::ProgramMissing {
+                program: "sh",
+                package: "dash",
+                source,
+            })
     }
 }
 
 impl Drop for CleanupProcess {
     fn drop(&mut self) {
-        // Closing the input starts the cleanup. Wait until it has finished, because the folder is removed next.
+        // Closing the input starts the cleanup. Wait until it has finished, because the folder is
+        // removed next.
         drop(self.0.stdin.take());
         let _result = self.0.wait();
     }
@@ -169,7 +218,10 @@ fn wait_until(awaited: &str, process: &Process, holds: impl Fn() -> bool) -> Res
     let deadline = clock::now() + MOUNT_TIMEOUT;
     while !holds() {
         if process.exit_status().is_some() || deadline <= clock::now() {
-            return Err(LabError::Skipped(format!("gave up waiting for {awaited}: {}", process.log_tail())));
+            return Err(LabError::Skipped(format!(
+                "gave up waiting for {awaited}: {}",
+                process.log_tail()
+            )));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -182,13 +234,16 @@ fn text(path: &Path) -> String {
 
 /// Runs a program. If it is missing or fails, this machine cannot simulate disk faults.
 fn run_tool(program: &'static str, arguments: &[&str]) -> Result<(), LabError> {
-    let skipped = |reason: String| LabError::Skipped(format!("{program} {}: {reason}", arguments.join(" ")));
+    let skipped =
+        |reason: String| LabError::Skipped(format!("{program} {}: {reason}", arguments.join(" ")));
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().map_err(|error| {
         skipped(format!("{error} (Debian: apt-get install e2fsprogs mount util-linux nbdkit libnbd-bin fuse3)"))
     })?;
     if output.status.success() {
         Ok(())
     } else {
-        Err(skipped(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+        Err(skipped(
+            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        ))
     }
 }

@@ -33,7 +33,11 @@ pub enum LabError {
     #[error("{command} failed: {output}")]
     Command { command: String, output: String },
     #[error("{node} exited while the lab waited for {awaited}; the end of its log:\n{log_tail}")]
-    ProcessEnded { node: String, awaited: String, log_tail: String },
+    ProcessEnded {
+        node: String,
+        awaited: String,
+        log_tail: String,
+    },
     #[error("timed out after {} while waiting for {awaited}; {last_seen}", humantime::format_duration(*.within))]
     TimedOut {
         /// The condition, such as "b1 to exit".
@@ -56,9 +60,16 @@ pub enum LabError {
 
 impl LabError {
     /// Returns a function for `map_err` that adds the action and the path to an I/O error.
-    pub(crate) fn file(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn file(
+        action: &'static str,
+        path: impl Into<PathBuf>,
+    ) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
-        move |source| Self::File { action, path, source }
+        move |source| Self::File {
+            action,
+            path,
+            source,
+        }
     }
 
     /// Returns a function for `map_err` that adds the action to an I/O error.

@@ -24,13 +24,17 @@ impl Cluster {
         Ok(clock::now())
     }
 
-    /// Ends a fault. Blocks the thread until a killed process has exited, but does not wait until the new one is ready.
+    /// Ends a fault. Blocks the thread until a killed process has exited, but does not wait until
+    /// the new one is ready.
     pub fn heal(&self, fault: &Fault) -> Result<(), LabError> {
-        fault.targets.iter().try_for_each(|target| self.heal_at(fault, *target))
+        fault
+            .targets
+            .iter()
+            .try_for_each(|target| self.heal_at(fault, *target))
     }
 
-    /// Kills a broker, starts it again and waits until it serves clients. An unregistered broker joins the cluster
-    /// again only after a restart.
+    /// Kills a broker, starts it again and waits until it serves clients. An unregistered broker
+    /// joins the cluster again only after a restart.
     pub async fn kill_and_restart(&self, broker: BrokerId) -> Result<(), LabError> {
         let kill = Fault::kill(broker);
         self.inject(&kill)?;
@@ -52,17 +56,20 @@ impl Cluster {
             | FaultKind::ControllerFreeze(direction) => {
                 self.change_links(fault, target, |mode| mode.gate = Gate::Frozen(direction))
             }
-            FaultKind::ClientDelay(_, delay) => self.change_links(fault, target, |mode| mode.delay = delay),
-            FaultKind::ClientLimit(_, limit) => {
-                self.change_links(fault, target, |mode| mode.limit_bytes_per_s = NonZeroU64::new(limit))
+            FaultKind::ClientDelay(_, delay) => {
+                self.change_links(fault, target, |mode| mode.delay = delay)
             }
-            FaultKind::FetchFreeze => {
-                self.change_links(fault, target, |mode| mode.held_follower = Some(BrokerId(node_of(target))))
-            }
+            FaultKind::ClientLimit(_, limit) => self.change_links(fault, target, |mode| {
+                mode.limit_bytes_per_s = NonZeroU64::new(limit)
+            }),
+            FaultKind::FetchFreeze => self.change_links(fault, target, |mode| {
+                mode.held_follower = Some(BrokerId(node_of(target)))
+            }),
             FaultKind::DiskFreeze => self.volume(fault, target)?.freeze(),
             FaultKind::DiskStall => {
                 let device = self.device(fault, target)?;
-                // Otherwise the stall begins up to five seconds later, depending on the file system's last commit.
+                // Otherwise the stall begins up to five seconds later, depending on the file
+                // system's last commit.
                 self.volume(fault, target)?.sync()?;
                 device.signal(Signal::SIGSTOP)
             }
@@ -78,17 +85,26 @@ impl Cluster {
             | FaultKind::ControllerCut
             | FaultKind::ClientFreeze(..)
             | FaultKind::ReplicationFreeze(_)
-            | FaultKind::ControllerFreeze(_) => self.change_links(fault, target, |mode| mode.gate = Gate::Open),
-            FaultKind::ClientDelay(..) => self.change_links(fault, target, |mode| mode.delay = Duration::ZERO),
-            FaultKind::ClientLimit(..) => self.change_links(fault, target, |mode| mode.limit_bytes_per_s = None),
-            FaultKind::FetchFreeze => self.change_links(fault, target, |mode| mode.held_follower = None),
+            | FaultKind::ControllerFreeze(_) => {
+                self.change_links(fault, target, |mode| mode.gate = Gate::Open)
+            }
+            FaultKind::ClientDelay(..) => {
+                self.change_links(fault, target, |mode| mode.delay = Duration::ZERO)
+            }
+            FaultKind::ClientLimit(..) => {
+                self.change_links(fault, target, |mode| mode.limit_bytes_per_s = None)
+            }
+            FaultKind::FetchFreeze => {
+                self.change_links(fault, target, |mode| mode.held_follower = None)
+            }
             FaultKind::DiskFreeze => self.volume(fault, target)?.unfreeze(),
             FaultKind::DiskStall => self.device(fault, target)?.signal(Signal::SIGCONT),
             _ => Err(unsupported(fault, ONLY_SIMULATED)),
         }
     }
 
-    /// Starts a killed or terminated process again. Blocks the thread until the old process has exited.
+    /// Starts a killed or terminated process again. Blocks the thread until the old process has
+    /// exited.
     fn restart_process(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
         let id = node_of(target);
         if !self.process(id)?.exits_within(EXIT_TIMEOUT) {
@@ -117,18 +133,30 @@ impl Cluster {
     fn volume(&self, fault: &Fault, target: FaultTarget) -> Result<&Volume, LabError> {
         let id = node_of(target);
         let volume = self.nodes.get(&id).and_then(|node| node.volume.as_ref());
-        volume.ok_or_else(|| unsupported(fault, "its disk cannot be frozen; start the cluster with --freezable-disks"))
+        volume.ok_or_else(|| {
+            unsupported(
+                fault,
+                "its disk cannot be frozen; start the cluster with --freezable-disks",
+            )
+        })
     }
 
     fn device(&self, fault: &Fault, target: FaultTarget) -> Result<Arc<Process>, LabError> {
         let device = self.volume(fault, target)?.device();
-        device.ok_or_else(|| unsupported(fault, "its disk cannot be stalled; start the cluster with --stallable-disks"))
+        device.ok_or_else(|| {
+            unsupported(
+                fault,
+                "its disk cannot be stalled; start the cluster with --stallable-disks",
+            )
+        })
     }
 
-    /// Lets the requests for reassignments of one Tanist node wait on their way to the brokers, or go on.
+    /// Lets the requests for reassignments of one Tanist node wait on their way to the brokers, or
+    /// go on.
     pub fn hold_reassignments(&self, node: NodeId, holds: bool) {
         let is_from_node = |route| matches!(route, Route::Client(_, listener) if listener == Listener::Tanist(node));
-        self.links.change_modes(is_from_node, |mode| mode.holds_reassignments = holds);
+        self.links
+            .change_modes(is_from_node, |mode| mode.holds_reassignments = holds);
     }
 
     /// Returns the broker that a request waits for, after [`Self::hold_reassignments`].
@@ -136,10 +164,20 @@ impl Cluster {
         self.links.held_reassignment()
     }
 
-    fn change_links(&self, fault: &Fault, target: FaultTarget, change: impl Fn(&mut LinkMode)) -> Result<(), LabError> {
-        let changed = self.links.change_modes(|route| affects(fault.kind, target, route), change);
+    fn change_links(
+        &self,
+        fault: &Fault,
+        target: FaultTarget,
+        change: impl Fn(&mut LinkMode),
+    ) -> Result<(), LabError> {
+        let changed = self
+            .links
+            .change_modes(|route| affects(fault.kind, target, route), change);
         if changed == 0 {
-            return Err(unsupported(fault, "it affects no connection of this cluster"));
+            return Err(unsupported(
+                fault,
+                "it affects no connection of this cluster",
+            ));
         }
         Ok(())
     }
@@ -158,7 +196,10 @@ fn node_of(target: FaultTarget) -> i32 {
 }
 
 fn unsupported(fault: &Fault, reason: &str) -> LabError {
-    LabError::UnsupportedFault { fault: fault.to_string(), reason: reason.to_owned() }
+    LabError::UnsupportedFault {
+        fault: fault.to_string(),
+        reason: reason.to_owned(),
+    }
 }
 
 fn affects(kind: FaultKind, target: FaultTarget, route: Route) -> bool {
@@ -171,11 +212,19 @@ fn affects(kind: FaultKind, target: FaultTarget, route: Route) -> bool {
             FaultTarget::Broker(faulty),
             Route::Client(broker, listener),
         ) => faulty == broker && listeners.includes(listener),
-        (FaultKind::ReplicationFreeze(_), FaultTarget::Broker(faulty), Route::Replication(broker)) => faulty == broker,
-        (FaultKind::FetchFreeze, FaultTarget::Broker(faulty), Route::Replication(leader)) => faulty != leader,
-        (FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut, _, Route::Controller(_, broker)) => {
-            target == FaultTarget::Broker(broker)
+        (
+            FaultKind::ReplicationFreeze(_),
+            FaultTarget::Broker(faulty),
+            Route::Replication(broker),
+        ) => faulty == broker,
+        (FaultKind::FetchFreeze, FaultTarget::Broker(faulty), Route::Replication(leader)) => {
+            faulty != leader
         }
+        (
+            FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut,
+            _,
+            Route::Controller(_, broker),
+        ) => target == FaultTarget::Broker(broker),
         _ => false,
     }
 }

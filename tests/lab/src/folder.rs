@@ -19,11 +19,14 @@ pub(crate) enum Folder {
 }
 
 impl Folder {
-    /// Creates the `named` folder, or a temporary one in `parent` (default: the system's folder for temporary files).
+    /// Creates the `named` folder, or a temporary one in `parent` (default: the system's folder for
+    /// temporary files).
     pub(crate) fn make(named: Option<&Path>, parent: Option<&Path>) -> Result<Self, LabError> {
         if let Some(path) = named {
             fs::create_dir_all(path).map_err(LabError::file("make", path))?;
-            return fs::canonicalize(path).map(Self::Named).map_err(LabError::file("find", path));
+            return fs::canonicalize(path)
+                .map(Self::Named)
+                .map_err(LabError::file("find", path));
         }
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_path_buf);
         remove_abandoned(&parent);
@@ -32,7 +35,8 @@ impl Folder {
             .tempdir_in(&parent)
             .map_err(LabError::file("make a folder in", &parent))?;
         let owner = temporary.path().join(OWNER_FILE);
-        fs::write(&owner, std::process::id().to_string()).map_err(LabError::file("write", &owner))?;
+        fs::write(&owner, std::process::id().to_string())
+            .map_err(LabError::file("write", &owner))?;
         Ok(Self::Temporary(temporary))
     }
 
@@ -46,12 +50,20 @@ impl Folder {
 
 /// Removes the folders of lab processes that no longer exist. Ignores errors.
 fn remove_abandoned(parent: &Path) {
-    let Ok(entries) = fs::read_dir(parent) else { return };
+    let Ok(entries) = fs::read_dir(parent) else {
+        return;
+    };
     for path in entries.flatten().map(|entry| entry.path()) {
-        let is_lab_folder =
-            path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(FOLDER_PREFIX));
-        let owner = fs::read_to_string(path.join(OWNER_FILE)).ok().and_then(|text| text.parse::<u32>().ok());
-        if is_lab_folder && owner.is_some_and(|pid| !Path::new("/proc").join(pid.to_string()).exists()) {
+        let is_lab_folder = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(|name| name.starts_with(FOLDER_PREFIX));
+        let owner = fs::read_to_string(path.join(OWNER_FILE))
+            .ok()
+            .and_then(|text| text.parse::<u32>().ok());
+        if is_lab_folder
+            && owner.is_some_and(|pid| !Path::new("/proc").join(pid.to_string()).exists())
+        {
             let _result = fs::remove_dir_all(&path);
         }
     }

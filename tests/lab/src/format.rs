@@ -13,8 +13,8 @@ use crate::settings::ProcessRoles;
 
 /// Formats every node's log directories and returns the cluster ID.
 ///
-/// Kafka's tool formats those of the first controller. The others are copies with their own node ID and directory ID,
-/// because each run of the tool starts another JVM.
+/// Kafka's tool formats those of the first controller. The others are copies with their own node ID
+/// and directory ID, because each run of the tool starts another JVM.
 pub(crate) fn format_log_folders(
     jars: &Jars,
     nodes: &BTreeMap<i32, Node>,
@@ -32,11 +32,19 @@ pub(crate) fn format_log_folders(
         .arg(&properties)
         .stdin(Stdio::null())
         .output()
-        .map_err(|source| LabError::ProgramMissing { program: "java", package: "openjdk-17-jre-headless", source })?;
+        .map_err(|source| LabError::ProgramMissing {
+            program: "java",
+            package: "openjdk-17-jre-headless",
+            source,
+        })?;
     if !output.status.success() {
         return Err(LabError::Command {
             command: format!("kafka.tools.StorageTool format of node {first_id}"),
-            output: format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr)),
+            output: format!(
+                "{}{}",
+                String::from_utf8_lossy(&output.stdout),
+                String::from_utf8_lossy(&output.stderr)
+            ),
         });
     }
     let formatted = options.log_directories(&first.folder);
@@ -48,12 +56,21 @@ pub(crate) fn format_log_folders(
     Ok(cluster_id)
 }
 
-fn copy_formatted(from: &Path, from_id: i32, to: &Path, to_id: i32, role: ProcessRoles) -> Result<(), LabError> {
+fn copy_formatted(
+    from: &Path,
+    from_id: i32,
+    to: &Path,
+    to_id: i32,
+    role: ProcessRoles,
+) -> Result<(), LabError> {
     for entry in fs::read_dir(from).map_err(LabError::file("read", from))? {
         let path = entry.map_err(LabError::file("read", from))?.path();
-        let Some(name) = path.file_name() else { continue };
+        let Some(name) = path.file_name() else {
+            continue;
+        };
         if path.is_dir() {
-            // Since 4.4, the metadata log of a controller begins with a snapshot of the cluster's features (KIP-1170).
+            // Since 4.4, the metadata log of a controller begins with a snapshot of the cluster's
+            // features (KIP-1170).
             if role.is_controller() {
                 let to = to.join(name);
                 fs::create_dir_all(&to).map_err(LabError::file("make", &to))?;
@@ -71,7 +88,8 @@ fn copy_formatted(from: &Path, from_id: i32, to: &Path, to_id: i32, role: Proces
             Some(("directory.id", _)) => format!("directory.id={}\n", random_kafka_id()),
             _ => format!("{line}\n"),
         });
-        fs::write(to.join(name), lines.collect::<String>()).map_err(LabError::file("write", to.join(name)))?;
+        fs::write(to.join(name), lines.collect::<String>())
+            .map_err(LabError::file("write", to.join(name)))?;
     }
     Ok(())
 }
@@ -83,10 +101,20 @@ fn random_kafka_id() -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits = uuid::Uuid::new_v4().as_u128();
     let digit = |n: u32| {
-        // 22 digits of 6 bits are 132 bits. The last digit therefore holds only two bits, left-aligned.
-        let six = if n == 21 { bits << 4 } else { bits >> (122 - 6 * n) } & 0x3f;
-        usize::try_from(six).ok().and_then(|at| ALPHABET.get(at)).copied().map_or('A', char::from)
+        // 22 digits of 6 bits are 132 bits. The last digit therefore holds only two bits,
+        // left-aligned.
+        let six = if n == 21 {
+            bits << 4
+        } else {
+            bits >> (122 - 6 * n)
+        } & 0x3f;
+        usize::try_from(six)
+            .ok()
+            .and_then(|at| ALPHABET.get(at))
+            .copied()
+            .map_or('A', char::from)
     };
     let id: String = (0..22).map(digit).collect();
-    id.strip_prefix('-').map_or_else(|| id.clone(), |rest| format!("A{rest}"))
+    id.strip_prefix('-')
+        .map_or_else(|| id.clone(), |rest| format!("A{rest}"))
 }

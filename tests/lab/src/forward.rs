@@ -1,7 +1,7 @@
 //! Forwards one TCP connection through a proxy, with the proxy's delay, bandwidth limit and gate.
 //!
-//! FIN is forwarded as FIN and RST as RST, because Tanist detects dead processes by them. A frozen connection holds
-//! back both, like a network that drops packets.
+//! FIN is forwarded as FIN and RST as RST, because Tanist detects dead processes by them. A frozen
+//! connection holds back both, like a network that drops packets.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -38,8 +38,8 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// Up to 1 MiB is in flight in each direction, as on a fast network with high latency.
 const CHUNKS_MAX: usize = 64;
 
-/// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. In the last two cases, both sides
-/// get RST. Counts the client's requests.
+/// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. In the last
+/// two cases, both sides get RST. Counts the client's requests.
 pub(crate) async fn forward_connection(
     mut client: TcpStream,
     mut server: TcpStream,
@@ -49,8 +49,20 @@ pub(crate) async fn forward_connection(
     let closed_by_both = {
         let (client_read, client_write) = client.split();
         let (server_read, server_write) = server.split();
-        let inbound = forward_one_way(client_read, server_write, Direction::Inbound, Some(requests), mode.clone());
-        let outbound = forward_one_way(server_read, client_write, Direction::Outbound, None, mode.clone());
+        let inbound = forward_one_way(
+            client_read,
+            server_write,
+            Direction::Inbound,
+            Some(requests),
+            mode.clone(),
+        );
+        let outbound = forward_one_way(
+            server_read,
+            client_write,
+            Direction::Outbound,
+            None,
+            mode.clone(),
+        );
         tokio::select! {
             both = async { tokio::try_join!(inbound, outbound) } => both.is_ok(),
             () = await_cut(mode) => false,
@@ -87,7 +99,8 @@ async fn forward_one_way(
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     let reading = read(from, sender, mode.clone(), counter);
     let writing = write(to, receiver, direction, counter, mode);
-    // The reader never fails. It reports FIN and RST through the channel, so that a frozen connection holds them back.
+    // The reader never fails. It reports FIN and RST through the channel, so that a frozen
+    // connection holds them back.
     let ((), written) = tokio::join!(reading, writing);
     written
 }
@@ -106,7 +119,9 @@ async fn read(
             Ok(0) => StreamEvent::Fin,
             Ok(_) => {
                 if let Some(counter) = counter {
-                    counter.all.fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
+                    counter
+                        .all
+                        .fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
                 }
                 StreamEvent::Bytes(clock::now() + mode.borrow().delay, chunk.split().freeze())
             }
@@ -134,15 +149,23 @@ async fn write(
                 && begins_reassignment(bytes)
             {
                 counter.held.fetch_add(1, Ordering::Relaxed);
-                let released = mode.wait_for(|mode| !mode.holds_reassignments).await.is_ok();
+                let released = mode
+                    .wait_for(|mode| !mode.holds_reassignments)
+                    .await
+                    .is_ok();
                 counter.held.fetch_sub(1, Ordering::Relaxed);
                 released.then_some(()).ok_or(PeerGone)?;
             }
-            mode.wait_for(|mode| mode.held_follower.is_none_or(|follower| !is_sent_by(follower, bytes)))
-                .await
-                .map_err(|_| PeerGone)?;
+            mode.wait_for(|mode| {
+                mode.held_follower
+                    .is_none_or(|follower| !is_sent_by(follower, bytes))
+            })
+            .await
+            .map_err(|_| PeerGone)?;
         }
-        mode.wait_for(|mode| mode.gate.passes(direction)).await.map_err(|_| PeerGone)?;
+        mode.wait_for(|mode| mode.gate.passes(direction))
+            .await
+            .map_err(|_| PeerGone)?;
         match event {
             StreamEvent::Bytes(_, bytes) => {
                 let pause = mode.borrow().busy_time(bytes.len());
@@ -160,25 +183,32 @@ async fn write(
 
 /// Returns whether these bytes are the beginning of a request of this follower.
 fn is_sent_by(follower: BrokerId, bytes: &[u8]) -> bool {
-    // After the length come the API key, its version, the correlation ID and the length of the client ID.
-    bytes.get(14..).is_some_and(|client_id| client_id.starts_with(format!("broker-{}-fetcher", follower.0).as_bytes()))
+    // After the length come the API key, its version, the correlation ID and the length of the
+    // client ID.
+    bytes.get(14..).is_some_and(|client_id| {
+        client_id.starts_with(format!("broker-{}-fetcher", follower.0).as_bytes())
+    })
 }
 
-/// Returns whether these bytes are the beginning of an `AlterPartitionReassignments` that can change something.
+/// Returns whether these bytes are the beginning of an `AlterPartitionReassignments` that can
+/// change something.
 fn begins_reassignment(bytes: &[u8]) -> bool {
-    bytes.get(LENGTH_BYTES..).is_some_and(|header| header.starts_with(&45_i16.to_be_bytes()))
+    bytes
+        .get(LENGTH_BYTES..)
+        .is_some_and(|header| header.starts_with(&45_i16.to_be_bytes()))
         && is_replica_check(bytes) != Some(true)
 }
 
-/// Returns whether an `AlterPartitionReassignments` is Tanist's check before a failover: it must not change the number of
-/// replicas, and its first list has one broker.
+/// Returns whether an `AlterPartitionReassignments` is Tanist's check before a failover: it must
+/// not change the number of replicas, and its first list has one broker.
 fn is_replica_check(frame: &[u8]) -> Option<bool> {
     let byte = |at: usize| frame.get(at).copied().map(usize::from);
     // After the length come the API key, its version, the correlation ID and the client ID.
     let (version, client_id_bytes) = (byte(7)?, byte(13)?);
     // Then tags and the timeout.
     let flag_at = 14 + client_id_bytes + 5;
-    // Then the number of topics, a name, the number of partitions and an index. Lengths are written as one more.
+    // Then the number of topics, a name, the number of partitions and an index. Lengths are written
+    // as one more.
     let replicas_at = flag_at + 2 + byte(flag_at + 2)? + 5;
     Some(version == 1 && byte(flag_at)? == 0 && byte(replicas_at)? == 2)
 }
@@ -193,7 +223,8 @@ impl LinkMode {
     }
 }
 
-/// The position of a connection within its current frame: a length of four bytes (big-endian) and that many bytes.
+/// The position of a connection within its current frame: a length of four bytes (big-endian) and
+/// that many bytes.
 #[derive(Debug, Default)]
 struct FrameParser {
     /// The bytes of the length field that have arrived so far.
@@ -205,7 +236,8 @@ struct FrameParser {
 const LENGTH_BYTES: usize = 4;
 
 impl FrameParser {
-    /// Reads the next bytes of a connection. Returns in how many frames the length field has become complete.
+    /// Reads the next bytes of a connection. Returns in how many frames the length field has become
+    /// complete.
     fn count_started(&mut self, bytes: &[u8]) -> u64 {
         let (mut rest, mut begun) = (bytes, 0);
         while !rest.is_empty() {
@@ -215,7 +247,10 @@ impl FrameParser {
                 rest = rest.get(passed..).unwrap_or_default();
                 continue;
             }
-            let (head, tail) = rest.split_at(rest.len().min(LENGTH_BYTES.saturating_sub(self.length.len())));
+            let (head, tail) = rest.split_at(
+                rest.len()
+                    .min(LENGTH_BYTES.saturating_sub(self.length.len())),
+            );
             self.length.extend_from_slice(head);
             rest = tail;
             if let Ok(length) = <[u8; LENGTH_BYTES]>::try_from(self.length.as_slice()) {
@@ -236,11 +271,19 @@ mod tests {
     fn frames_in_chunks_of_any_size_are_counted() {
         let frames: Vec<u8> = [0_u32, 1, 300, 7]
             .iter()
-            .flat_map(|length| length.to_be_bytes().into_iter().chain(vec![0xAB; usize::try_from(*length).unwrap()]))
+            .flat_map(|length| {
+                length
+                    .to_be_bytes()
+                    .into_iter()
+                    .chain(vec![0xAB; usize::try_from(*length).unwrap()])
+            })
             .collect();
         for size in 1..frames.len() {
             let mut parser = FrameParser::default();
-            let counted: u64 = frames.chunks(size).map(|chunk| parser.count_started(chunk)).sum();
+            let counted: u64 = frames
+                .chunks(size)
+                .map(|chunk| parser.count_started(chunk))
+                .sum();
             assert_eq!(counted, 4, "chunks of {size} bytes");
             assert_eq!(parser.body_left, 0);
         }

@@ -1,7 +1,8 @@
-//! The JAR files of a Kafka release, which Maven downloads into a cache outside the build directory.
+//! The JAR files of a Kafka release, which Maven downloads into a cache outside the build
+//! directory.
 //!
-//! Each download goes to a temporary folder, which is renamed when it is complete. A file lock prevents two processes
-//! from downloading the same release. A changed `pom.xml` uses a new folder.
+//! Each download goes to a temporary folder, which is renamed when it is complete. A file lock
+//! prevents two processes from downloading the same release. A changed `pom.xml` uses a new folder.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,14 +25,20 @@ pub(crate) struct Jars {
 }
 
 impl Jars {
-    /// Returns the files of a Kafka release, after downloading them if necessary. Blocks the thread.
+    /// Returns the files of a Kafka release, after downloading them if necessary. Blocks the
+    /// thread.
     pub(crate) fn ensure(version: &str) -> Result<Self, LabError> {
         let cache = cache_folder()?.join("kafka");
         check_program("java", "-version", "openjdk-17-jre-headless")?;
         fs::create_dir_all(&cache).map_err(LabError::file("make", &cache))?;
-        let digest = hex::encode(Sha256::digest([POM_XML, LOG4J2, RELOAD4J].concat().as_bytes()));
+        let digest = hex::encode(Sha256::digest(
+            [POM_XML, LOG4J2, RELOAD4J].concat().as_bytes(),
+        ));
         let name = format!("{version}-{}", digest.get(..12).unwrap_or(&digest));
-        let jars = Self { version: version.to_owned(), folder: cache.join(&name) };
+        let jars = Self {
+            version: version.to_owned(),
+            folder: cache.join(&name),
+        };
         if !jars.folder.is_dir() {
             let lock_path = cache.join(format!("{name}.lock"));
             let lock = File::create(&lock_path).map_err(LabError::file("make", &lock_path))?;
@@ -68,10 +75,17 @@ impl Jars {
             fs::remove_dir_all(part).map_err(LabError::file("clear", part))?;
         }
         fs::create_dir_all(part).map_err(LabError::file("make", part))?;
-        for (name, text) in [("pom.xml", POM_XML), ("log4j2.properties", LOG4J2), ("reload4j.properties", RELOAD4J)] {
+        for (name, text) in [
+            ("pom.xml", POM_XML),
+            ("log4j2.properties", LOG4J2),
+            ("reload4j.properties", RELOAD4J),
+        ] {
             fs::write(part.join(name), text).map_err(LabError::file("write", part.join(name)))?;
         }
-        eprintln!("Downloading Kafka {} from Maven Central (50 MB). This takes about a minute.", self.version);
+        eprintln!(
+            "Downloading Kafka {} from Maven Central (50 MB). This takes about a minute.",
+            self.version
+        );
         let profile = if self.is_3x() { "reload4j" } else { "log4j2" };
         let output = Command::new("mvn")
             .args(["-q", "-B", "-f"])
@@ -82,12 +96,23 @@ impl Jars {
             .arg("-DincludeScope=runtime")
             .stdin(Stdio::null())
             .output()
-            .map_err(|source| LabError::ProgramMissing { program: "mvn", package: "maven", source })?;
+            .map_err(|source| LabError::ProgramMissing {
+                program: "mvn",
+                package: "maven",
+                source,
+            })?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
-            let from = text.char_indices().rev().nth(OUTPUT_CHARS_MAX).map_or(0, |(at, _)| at);
+            let from = text
+                .char_indices()
+                .rev()
+                .nth(OUTPUT_CHARS_MAX)
+                .map_or(0, |(at, _)| at);
             let tail = text.get(from..).unwrap_or_default();
-            return Err(LabError::Jars { version: self.version.clone(), output: tail.to_owned() });
+            return Err(LabError::Jars {
+                version: self.version.clone(),
+                output: tail.to_owned(),
+            });
         }
         fs::rename(part, &self.folder).map_err(LabError::file("rename", part))
     }
@@ -96,16 +121,27 @@ impl Jars {
 /// Enough to show Maven's error and its first causes.
 const OUTPUT_CHARS_MAX: usize = 2_000;
 
-fn check_program(program: &'static str, argument: &str, package: &'static str) -> Result<(), LabError> {
+fn check_program(
+    program: &'static str,
+    argument: &str,
+    package: &'static str,
+) -> Result<(), LabError> {
     Command::new(program)
         .arg(argument)
         .stdin(Stdio::null())
         .output()
         .map(|_| ())
-        .map_err(|source| LabError::ProgramMissing { program, package, source })
+        .map_err(|source| LabError::ProgramMissing {
+            program,
+            package,
+            source,
+        })
 }
 
-#[expect(clippy::disallowed_methods, reason = "the user's cache folder depends on environment variables")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the user's cache folder depends on environment variables"
+)]
 pub(super) fn cache_folder() -> Result<PathBuf, LabError> {
     let base = std::env::var("XDG_CACHE_HOME")
         .map(PathBuf::from)

@@ -1,8 +1,9 @@
-//! Real Kafka clusters and real faults for tests, the demo and benchmarks. Not part of the released program.
+//! Real Kafka clusters and real faults for tests, the demo and benchmarks. Not part of the released
+//! program.
 //!
-//! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections go through proxies
-//! that can cut, freeze, delay or limit them. A [`Fault`] describes what to break, and [`client`] measures what clients
-//! notice.
+//! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections
+//! go through proxies that can cut, freeze, delay or limit them. A [`Fault`] describes what to
+//! break, and [`client`] measures what clients notice.
 
 pub mod admin;
 pub mod bench;

@@ -1,8 +1,9 @@
 //! A TCP proxy that can simulate network faults.
 //!
-//! It behaves like the process behind it: if that process refuses connections, the proxy refuses them too. While the
-//! link is frozen, new connections hang, as behind a firewall that drops packets. While it is cut, the proxy resets
-//! open connections and refuses new ones. It also counts Kafka requests.
+//! It behaves like the process behind it: if that process refuses connections, the proxy refuses
+//! them too. While the link is frozen, new connections hang, as behind a firewall that drops
+//! packets. While it is cut, the proxy resets open connections and refuses new ones. It also counts
+//! Kafka requests.
 
 use std::io;
 use std::net::SocketAddr;
@@ -47,7 +48,8 @@ pub struct LinkMode {
     pub delay: Duration,
     /// Limit of each connection, in each direction.
     pub limit_bytes_per_s: Option<NonZeroU64>,
-    /// Whether requests for reassignments wait in the proxy. Other connections go on. This works only without TLS.
+    /// Whether requests for reassignments wait in the proxy. Other connections go on. This works
+    /// only without TLS.
     pub holds_reassignments: bool,
     /// The follower whose requests wait in the proxy.
     pub held_follower: Option<BrokerId>,
@@ -64,7 +66,8 @@ pub struct Link {
 struct LinkState {
     port: ReservedPort,
     target: SocketAddr,
-    /// Signals that a connection to the target ended or failed. The target may have stopped listening.
+    /// Signals that a connection to the target ended or failed. The target may have stopped
+    /// listening.
     recheck: Notify,
     requests: forward::RequestCounts,
     connections: AtomicU64,
@@ -91,8 +94,14 @@ impl Link {
             requests: forward::RequestCounts::default(),
             connections: AtomicU64::default(),
         });
-        let supervisor = runtime.spawn(supervise(Arc::clone(&shared), gate_mode)).abort_handle();
-        Self { mode, shared, supervisor }
+        let supervisor = runtime
+            .spawn(supervise(Arc::clone(&shared), gate_mode))
+            .abort_handle();
+        Self {
+            mode,
+            shared,
+            supervisor,
+        }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -148,8 +157,8 @@ async fn supervise(shared: Arc<LinkState>, mut mode: watch::Receiver<LinkMode>) 
             },
             Gate::Cut => await_gate_change(&mut change, gate).await,
             Gate::Frozen(_) => {
-                // Keep the queue full until the mode changes. Linux then lets new connections hang instead of refusing
-                // them.
+                // Keep the queue full until the mode changes. Linux then lets new connections hang
+                // instead of refusing them.
                 let _queue = fill_queue(&shared.port).await;
                 await_gate_change(&mut change, gate).await
             }
@@ -160,12 +169,19 @@ async fn supervise(shared: Arc<LinkState>, mut mode: watch::Receiver<LinkMode>) 
     }
 }
 
-async fn await_gate_change(mode: &mut watch::Receiver<LinkMode>, gate: Gate) -> Result<(), watch::error::RecvError> {
+async fn await_gate_change(
+    mode: &mut watch::Receiver<LinkMode>,
+    gate: Gate,
+) -> Result<(), watch::error::RecvError> {
     mode.wait_for(|mode| mode.gate != gate).await.map(|_| ())
 }
 
 /// Waits until the target listens, then accepts connections until the target refuses them.
-async fn accept_connections(shared: &Arc<LinkState>, mode: &watch::Receiver<LinkMode>, connections: &mut JoinSet<()>) {
+async fn accept_connections(
+    shared: &Arc<LinkState>,
+    mode: &watch::Receiver<LinkMode>,
+    connections: &mut JoinSet<()>,
+) {
     while refuses_connections(shared.target).await {
         time::sleep(RECHECK_INTERVAL).await;
     }
@@ -181,7 +197,8 @@ async fn accept_connections(shared: &Arc<LinkState>, mode: &watch::Receiver<Link
                     shared.connections.fetch_add(1, Ordering::Relaxed);
                     connections.spawn(carry_connection(Arc::clone(shared), client, mode.clone()));
                 }
-                // Out of file descriptors, or the client is gone. Neither is a reason to stop listening.
+                // Out of file descriptors, or the client is gone. Neither is a reason to stop
+                // listening.
                 Err(_) => time::sleep(RECHECK_INTERVAL).await,
             },
             () = shared.recheck.notified() => if refuses_connections(shared.target).await { return },
@@ -190,7 +207,11 @@ async fn accept_connections(shared: &Arc<LinkState>, mode: &watch::Receiver<Link
     }
 }
 
-async fn carry_connection(shared: Arc<LinkState>, client: TcpStream, mode: watch::Receiver<LinkMode>) {
+async fn carry_connection(
+    shared: Arc<LinkState>,
+    client: TcpStream,
+    mode: watch::Receiver<LinkMode>,
+) {
     let mut gate_mode = mode.clone();
     let connected = tokio::select! {
         connected = TcpStream::connect(shared.target) => connected,
@@ -218,14 +239,16 @@ async fn refuses_connections(target: SocketAddr) -> bool {
     }
 }
 
-/// Listens with the shortest possible queue and fills it, so that the kernel drops further connection attempts.
+/// Listens with the shortest possible queue and fills it, so that the kernel drops further
+/// connection attempts.
 async fn fill_queue(port: &ReservedPort) -> (Option<TcpListener>, Vec<TcpStream>) {
     let Ok(listener) = port.listen(0) else {
         return (None, Vec::new());
     };
     let mut fillers = Vec::new();
     // A queue of length 0 holds one connection. The loop ends when a connection attempt hangs.
-    while let Ok(Ok(filler)) = time::timeout(FILL_TIMEOUT, TcpStream::connect(port.address())).await {
+    while let Ok(Ok(filler)) = time::timeout(FILL_TIMEOUT, TcpStream::connect(port.address())).await
+    {
         fillers.push(filler);
         if FILLERS_MAX <= fillers.len() {
             break;

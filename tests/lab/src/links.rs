@@ -1,7 +1,7 @@
 //! All ports and proxies of a cluster.
 //!
-//! Other processes reach a node only through its proxies. There are two exceptions: controllers connect to each other
-//! directly, and so does the lab, so that no fault affects the lab itself.
+//! Other processes reach a node only through its proxies. There are two exceptions: controllers
+//! connect to each other directly, and so does the lab, so that no fault affects the lab itself.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -41,10 +41,16 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    pub(crate) fn open(runtime: &Handle, nodes: &BTreeMap<i32, ProcessRoles>) -> Result<Self, LabError> {
+    pub(crate) fn open(
+        runtime: &Handle,
+        nodes: &BTreeMap<i32, ProcessRoles>,
+    ) -> Result<Self, LabError> {
         let mut links = Self::default();
-        let brokers: Vec<BrokerId> =
-            nodes.iter().filter(|(_, role)| role.is_broker()).map(|(id, _)| BrokerId(*id)).collect();
+        let brokers: Vec<BrokerId> = nodes
+            .iter()
+            .filter(|(_, role)| role.is_broker())
+            .map(|(id, _)| BrokerId(*id))
+            .collect();
         for (id, role) in nodes {
             if role.is_broker() {
                 links.open_broker(runtime, BrokerId(*id))?;
@@ -57,10 +63,13 @@ impl Links {
     }
 
     fn open_broker(&mut self, runtime: &Handle, broker: BrokerId) -> Result<(), LabError> {
-        for route in Listener::all().map(|listener| Route::Client(broker, listener)).chain([Route::Replication(broker)])
+        for route in Listener::all()
+            .map(|listener| Route::Client(broker, listener))
+            .chain([Route::Replication(broker)])
         {
             let reserved = ReservedPort::any()?;
-            self.links.insert(route, Link::open(runtime, reserved.address())?);
+            self.links
+                .insert(route, Link::open(runtime, reserved.address())?);
             self.broker_ports.insert(route, reserved);
         }
         Ok(())
@@ -72,13 +81,18 @@ impl Links {
         controller: ControllerId,
         brokers: &[BrokerId],
     ) -> Result<(), LabError> {
-        let proxy_addresses: Vec<Ipv4Addr> = brokers.iter().copied().map(controller_proxy_address).collect();
+        let proxy_addresses: Vec<Ipv4Addr> = brokers
+            .iter()
+            .copied()
+            .map(controller_proxy_address)
+            .collect();
         let (quorum, proxies) = ReservedPort::on_all_addresses(&proxy_addresses)?;
         for (broker, reserved) in brokers.iter().zip(proxies) {
             // In combined mode, a node connects to its own controller directly.
             if broker.0 != controller.0 {
                 let link = Link::on_port(runtime, reserved, quorum.address());
-                self.links.insert(Route::Controller(controller, *broker), link);
+                self.links
+                    .insert(Route::Controller(controller, *broker), link);
             }
         }
         self.controller_ports.insert(controller, quorum);
@@ -97,7 +111,9 @@ impl Links {
 
     /// Returns the address on which each controller itself listens.
     pub(crate) fn controllers(&self) -> impl Iterator<Item = (ControllerId, SocketAddr)> {
-        self.controller_ports.iter().map(|(id, port)| (*id, port.address()))
+        self.controller_ports
+            .iter()
+            .map(|(id, port)| (*id, port.address()))
     }
 
     pub(crate) fn request_count(&self, route: Route) -> Option<u64> {
@@ -106,26 +122,40 @@ impl Links {
 
     /// Returns a broker for which a reassignment waits in a proxy.
     pub(crate) fn held_reassignment(&self) -> Option<BrokerId> {
-        self.links.iter().filter(|(_, link)| link.holds_a_reassignment()).find_map(|(route, _)| match route {
-            Route::Client(broker, _) => Some(*broker),
-            _ => None,
-        })
+        self.links
+            .iter()
+            .filter(|(_, link)| link.holds_a_reassignment())
+            .find_map(|(route, _)| match route {
+                Route::Client(broker, _) => Some(*broker),
+                _ => None,
+            })
     }
 
     /// Returns how many connections this Tanist node has opened to brokers.
     pub(crate) fn connection_count(&self, node: NodeId) -> u64 {
         let is_from_node = |route: &Route| matches!(route, Route::Client(_, Listener::Tanist(from)) if *from == node);
-        self.links.iter().filter(|(route, _)| is_from_node(route)).map(|(_, link)| link.connection_count()).sum()
+        self.links
+            .iter()
+            .filter(|(route, _)| is_from_node(route))
+            .map(|(_, link)| link.connection_count())
+            .sum()
     }
 
     /// Changes every proxy whose route is `affected`. Returns their number.
-    pub(crate) fn change_modes(&self, affected: impl Fn(Route) -> bool, change: impl Fn(&mut LinkMode)) -> usize {
+    pub(crate) fn change_modes(
+        &self,
+        affected: impl Fn(Route) -> bool,
+        change: impl Fn(&mut LinkMode),
+    ) -> usize {
         let hit = self.links.iter().filter(|(route, _)| affected(**route));
         hit.map(|(_, link)| link.set(&change)).count()
     }
 
     pub(crate) fn recheck_targets(&self, node: i32) {
-        self.links.iter().filter(|(route, _)| route.leads_to(node)).for_each(|(_, link)| link.recheck_target());
+        self.links
+            .iter()
+            .filter(|(route, _)| route.leads_to(node))
+            .for_each(|(_, link)| link.recheck_target());
     }
 }
 

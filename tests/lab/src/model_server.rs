@@ -25,31 +25,58 @@ impl ModelServer {
     /// Starts the server and waits until it answers. Returns `None` if it is not installed.
     pub async fn start() -> Result<Option<Self>, LabError> {
         let cache = cache_folder()?;
-        let (server, model) = (cache.join("llama/bin/llama-server"), cache.join("model.gguf"));
+        let (server, model) = (
+            cache.join("llama/bin/llama-server"),
+            cache.join("model.gguf"),
+        );
         if !server.exists() || !model.exists() {
             return Ok(None);
         }
         let address = ReservedPort::any()?.address();
-        let mut program = vec![server.display().to_string(), "--model".to_owned(), model.display().to_string()];
-        // On a busy machine, a second thread makes it slower, because the threads wait for each other by spinning.
-        let options = format!("--port {} --threads 1 --parallel 1 --ctx-size 8192 --jinja --temp 0", address.port());
+        let mut program = vec![
+            server.display().to_string(),
+            "--model".to_owned(),
+            model.display().to_string(),
+        ];
+        // On a busy machine, a second thread makes it slower, because the threads wait for each
+        // other by spinning.
+        let options = format!(
+            "--port {} --threads 1 --parallel 1 --ctx-size 8192 --jinja --temp 0",
+            address.port()
+        );
         program.extend(options.split(' ').map(str::to_owned));
-        let log = tempfile::NamedTempFile::new().map_err(LabError::file("create a log in", &std::env::temp_dir()))?;
+        let log = tempfile::NamedTempFile::new()
+            .map_err(LabError::file("create a log in", &std::env::temp_dir()))?;
         let spawner = ProcessSpawner::start()?;
         let process = spawner.spawn("llama-server", &program, log.path())?;
         let is_ready = async || {
             let url = format!("http://{address}/health");
-            http_client(&url).no_proxy().build()?.get(&url).send().await?.error_for_status()
+            http_client(&url)
+                .no_proxy()
+                .build()?
+                .get(&url)
+                .send()
+                .await?
+                .error_for_status()
         };
         let ready = async {
             while is_ready().await.is_err() && process.exit_status().is_none() {
                 tokio::time::sleep(START_CHECK_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(START_TIMEOUT, ready).await.is_err() || process.exit_status().is_some() {
+        if tokio::time::timeout(START_TIMEOUT, ready).await.is_err()
+            || process.exit_status().is_some()
+        {
             let output = std::fs::read_to_string(log.path()).unwrap_or_default();
-            return Err(LabError::Usage(format!("llama-server did not start:\n{output}")));
+            return Err(LabError::Usage(format!(
+                "llama-server did not start:\n{output}"
+            )));
         }
-        Ok(Some(Self { url: format!("http://{address}/v1"), _process: process, _spawner: spawner, _log: log }))
+        Ok(Some(Self {
+            url: format!("http://{address}/v1"),
+            _process: process,
+            _spawner: spawner,
+            _log: log,
+        }))
     }
 }

@@ -58,20 +58,34 @@ impl ClusterOptions {
     }
 
     pub fn tuned() -> Self {
-        Self { timeouts: KafkaTimeouts::Tuned, ..Self::default() }
+        Self {
+            timeouts: KafkaTimeouts::Tuned,
+            ..Self::default()
+        }
     }
 
     /// Returns the log directories of a node. The first one also has the metadata log.
     pub(crate) fn log_directories(&self, node: &Path) -> Vec<PathBuf> {
-        (1..=self.log_directories).map(|number| node.join(format!("disk/data-{number}"))).collect()
+        (1..=self.log_directories)
+            .map(|number| node.join(format!("disk/data-{number}")))
+            .collect()
     }
 
     pub(crate) fn check(&self) -> Result<(), LabError> {
         if !(1..=BROKERS_MAX).contains(&self.brokers) {
-            return Err(LabError::Usage(format!("cannot start {} brokers; use 1 to {BROKERS_MAX}", self.brokers)));
+            return Err(LabError::Usage(format!(
+                "cannot start {} brokers; use 1 to {BROKERS_MAX}",
+                self.brokers
+            )));
         }
-        if let Some(line) = self.settings.iter().find(|line| !line.contains('=') || line.contains('\n')) {
-            return Err(LabError::Usage(format!("invalid Kafka setting {line:?}; write it as KEY=VALUE")));
+        if let Some(line) = self
+            .settings
+            .iter()
+            .find(|line| !line.contains('=') || line.contains('\n'))
+        {
+            return Err(LabError::Usage(format!(
+                "invalid Kafka setting {line:?}; write it as KEY=VALUE"
+            )));
         }
         let digits_and_dots = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
         if !digits_and_dots(&self.kafka) {
@@ -89,7 +103,8 @@ const BROKERS_MAX: i32 = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KraftMode {
-    /// Three controllers have their own processes, so that a broker's fault does not affect the quorum.
+    /// Three controllers have their own processes, so that a broker's fault does not affect the
+    /// quorum.
     Isolated,
     /// The first three nodes are both broker and controller.
     Combined,
@@ -107,8 +122,8 @@ pub enum KafkaTimeouts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authorization {
     Disabled,
-    /// Kafka's own authorizer with ACLs. Operations without an ACL are allowed. Everyone is `User:ANONYMOUS`, including
-    /// Kafka's nodes.
+    /// Kafka's own authorizer with ACLs. Operations without an ACL are allowed. Everyone is
+    /// `User:ANONYMOUS`, including Kafka's nodes.
     Acls,
 }
 

@@ -1,8 +1,9 @@
 //! Child processes that die with the lab, even if the lab is killed.
 //!
-//! `setpriv --pdeathsig KILL` makes the kernel kill the child when the *thread* that started it ends. Test threads end
-//! early, so each cluster has a thread that starts all its processes. If the lab dies before `setpriv` has run, the
-//! kernel does nothing. The child therefore checks whether the lab is still its parent before it starts the program.
+//! `setpriv --pdeathsig KILL` makes the kernel kill the child when the *thread* that started it
+//! ends. Test threads end early, so each cluster has a thread that starts all its processes. If the
+//! lab dies before `setpriv` has run, the kernel does nothing. The child therefore checks whether
+//! the lab is still its parent before it starts the program.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -18,8 +19,9 @@ use nix::unistd::Pid;
 use crate::LabError;
 use tanist::adapters::clock;
 
-/// Priority (as in `nice`) of controllers, Tanist nodes and proxies. In production they do not share cores with the
-/// brokers and their clients. Without the right to set it, they run with normal priority.
+/// Priority (as in `nice`) of controllers, Tanist nodes and proxies. In production they do not
+/// share cores with the brokers and their clients. Without the right to set it, they run with
+/// normal priority.
 pub(crate) const HIGH_PRIORITY: i32 = -10;
 
 #[derive(Debug)]
@@ -34,16 +36,16 @@ struct SpawnRequest {
 }
 
 impl ProcessSpawner {
-    /// Starts the thread. It ends when the `ProcessSpawner` is dropped, and the kernel then kills all remaining
-    /// processes.
+    /// Starts the thread. It ends when the `ProcessSpawner` is dropped, and the kernel then kills
+    /// all remaining processes.
     pub(crate) fn start() -> Result<Self, LabError> {
         let (requests, inbox) = mpsc::channel::<SpawnRequest>();
         thread::Builder::new()
             .name("lab-spawner".to_owned())
             .spawn(move || {
                 while let Ok(SpawnRequest { mut command, reply }) = inbox.recv() {
-                    // The caller may no longer wait. The process then ends with its `Process` value or with this
-                    // thread.
+                    // The caller may no longer wait. The process then ends with its `Process` value
+                    // or with this thread.
                     let _result = reply.send(command.spawn());
                 }
             })
@@ -52,8 +54,17 @@ impl ProcessSpawner {
     }
 
     /// Starts a program that dies with the lab. Its output is appended to `log`.
-    pub(crate) fn spawn(&self, name: &str, program: &[String], log: &Path) -> Result<Process, LabError> {
-        let file = File::options().create(true).append(true).open(log).map_err(LabError::file("open", log))?;
+    pub(crate) fn spawn(
+        &self,
+        name: &str,
+        program: &[String],
+        log: &Path,
+    ) -> Result<Process, LabError> {
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(log)
+            .map_err(LabError::file("open", log))?;
         let errors = file.try_clone().map_err(LabError::file("open", log))?;
         let mut command = child_command(std::process::id(), program);
         command.stdin(Stdio::null()).stdout(file).stderr(errors);
@@ -64,15 +75,32 @@ impl ProcessSpawner {
             .send(SpawnRequest { command, reply })
             .map_err(|_| gone(()))
             .and_then(|()| answer.recv().map_err(|_| gone(()))?)
-            .map_err(|source| LabError::ProgramMissing { program: "setpriv", package: "util-linux", source })?;
-        Ok(Process { name: name.to_owned(), pid: child.id(), child: Mutex::new(child), log: log.to_owned() })
+            .map_err(|source| LabError::ProgramMissing {
+                program: "setpriv",
+                package: "util-linux",
+                source,
+            })?;
+        Ok(Process {
+            name: name.to_owned(),
+            pid: child.id(),
+            child: Mutex::new(child),
+            log: log.to_owned(),
+        })
     }
 }
 
 /// Returns the command that runs `program`, but only if `parent` is still its parent process.
 fn child_command(parent: u32, program: &[String]) -> Command {
     let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--", "sh", "-c", r#"[ "$PPID" = "$0" ] && exec "$@""#, &parent.to_string()]);
+    command.args([
+        "--pdeathsig",
+        "KILL",
+        "--",
+        "sh",
+        "-c",
+        r#"[ "$PPID" = "$0" ] && exec "$@""#,
+        &parent.to_string(),
+    ]);
     command.args(program);
     command
 }
@@ -107,13 +135,14 @@ impl Process {
         true
     }
 
-    /// Sends a signal if the process is still running. The lock ensures that its ID does not belong to another process
-    /// yet.
+    /// Sends a signal if the process is still running. The lock ensures that its ID does not belong
+    /// to another process yet.
     pub(crate) fn signal(&self, signal: Signal) -> Result<(), LabError> {
         let mut child = self.lock();
         if matches!(child.try_wait(), Ok(None)) {
-            let pid =
-                i32::try_from(child.id()).map_err(io::Error::other).map_err(LabError::socket("name a process"))?;
+            let pid = i32::try_from(child.id())
+                .map_err(io::Error::other)
+                .map_err(LabError::socket("name a process"))?;
             signal::kill(Pid::from_raw(pid), signal).map_err(|errno| LabError::Command {
                 command: format!("kill -{signal} {}", self.name),
                 output: errno.to_string(),
@@ -127,7 +156,11 @@ impl Process {
     }
 
     pub(crate) fn exit_error(&self, awaited: &str) -> LabError {
-        LabError::ProcessEnded { node: self.name.clone(), awaited: awaited.to_owned(), log_tail: self.log_tail() }
+        LabError::ProcessEnded {
+            node: self.name.clone(),
+            awaited: awaited.to_owned(),
+            log_tail: self.log_tail(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Child> {
@@ -137,8 +170,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // An error means that the process has exited. A process that is stuck on a stalled disk exits when the stall
-        // ends.
+        // An error means that the process has exited. A process that is stuck on a stalled disk
+        // exits when the stall ends.
         let _result = self.lock().kill();
         self.exits_within(REAP_TIMEOUT);
     }
@@ -166,7 +199,9 @@ mod tests {
     #[test]
     fn process_whose_parent_has_died_does_not_start() {
         let program = ["echo".to_owned(), "alive".to_owned()];
-        let child = child_command(std::process::id(), &program).output().unwrap();
+        let child = child_command(std::process::id(), &program)
+            .output()
+            .unwrap();
         assert_eq!(String::from_utf8_lossy(&child.stdout), "alive\n");
         let orphan = child_command(1, &program).output().unwrap();
         assert_eq!((orphan.status.code(), orphan.stdout), (Some(1), Vec::new()));

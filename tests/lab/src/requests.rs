@@ -1,5 +1,5 @@
-//! Requests that only the lab and tests send. The released program does not contain them: it can write no records, set
-//! no passwords, delete no topics and fence no brokers.
+//! Requests that only the lab and tests send. The released program does not contain them: it can
+//! write no records, set no passwords, delete no topics and fence no brokers.
 //!
 //! The lab trusts its brokers, so the crate `kafka-protocol` decodes the answers.
 
@@ -17,13 +17,13 @@ use kafka_protocol::messages::fetch_response::{EpochEndOffset, SnapshotId};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, BrokerHeartbeatRequest,
-    BrokerHeartbeatResponse, BrokerId, DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest, FetchResponse,
-    ProduceRequest, ProduceResponse,
+    BrokerHeartbeatResponse, BrokerId, DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest,
+    FetchResponse, ProduceRequest, ProduceResponse,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use kafka_protocol::records::{
-    Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, Record, RecordBatchDecoder,
-    RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+    Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, Record,
+    RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 use uuid::Uuid;
 
@@ -31,8 +31,8 @@ use crate::Acks;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::reader::Reader;
 use tanist::adapters::kafka::wire::{
-    Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis, salt_password,
-    topic_name,
+    Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis,
+    salt_password, topic_name,
 };
 use tanist_model::login::SaslMechanism;
 
@@ -60,7 +60,8 @@ pub struct FetchFrom {
     pub offset: i64,
     /// The current leader epoch, if the caller knows it.
     pub leader_epoch: Option<i32>,
-    /// The epoch of the caller's last record. With it, the leader can tell where the two logs diverge.
+    /// The epoch of the caller's last record. With it, the leader can tell where the two logs
+    /// diverge.
     pub last_fetched_epoch: Option<i32>,
     /// At least one complete batch is returned, whatever its size.
     pub bytes_max: i32,
@@ -92,9 +93,13 @@ pub struct Batch {
     pub records: Vec<Record>,
 }
 
-#[expect(async_fn_in_trait, reason = "no caller is generic, so the compiler sees that the futures are Send")]
+#[expect(
+    async_fn_in_trait,
+    reason = "no caller is generic, so the compiler sees that the futures are Send"
+)]
 pub trait LabRequests {
-    /// Writes one record to each of these partitions, without retries. This broker must lead all of them.
+    /// Writes one record to each of these partitions, without retries. This broker must lead all of
+    /// them.
     async fn produce(
         &self,
         records: &[(TopicPartition, Bytes)],
@@ -104,8 +109,9 @@ pub trait LabRequests {
         self.produce_waiting(records, acks, within, within).await
     }
 
-    /// Like [`Self::produce`], but the broker waits for replicas only for `wait`, which must be shorter than `within`. A
-    /// partition whose replicas do not answer then returns `RequestTimedOut`, instead of delaying the other results.
+    /// Like [`Self::produce`], but the broker waits for replicas only for `wait`, which must be
+    /// shorter than `within`. A partition whose replicas do not answer then returns
+    /// `RequestTimedOut`, instead of delaying the other results.
     async fn produce_waiting(
         &self,
         records: &[(TopicPartition, Bytes)],
@@ -114,10 +120,12 @@ pub trait LabRequests {
         within: Duration,
     ) -> Answered<Vec<Appended>>;
 
-    /// Reads records of one partition, without a fetch session. `within` must be longer than `from.wait`.
+    /// Reads records of one partition, without a fetch session. `within` must be longer than
+    /// `from.wait`.
     async fn fetch(&self, from: &FetchFrom, within: Duration) -> Answered<Fetched>;
 
-    /// Sets a user's password for a SCRAM mechanism, or removes it. Returns Kafka's error, if there is one.
+    /// Sets a user's password for a SCRAM mechanism, or removes it. Returns Kafka's error, if there
+    /// is one.
     async fn set_password(
         &self,
         user: &str,
@@ -127,13 +135,23 @@ pub trait LabRequests {
     ) -> Answered<Option<ResponseError>>;
 
     /// Returns the first error of a topic, if there is one.
-    async fn delete_topics(&self, names: &[String], within: Duration) -> Answered<Option<ResponseError>>;
+    async fn delete_topics(
+        &self,
+        names: &[String],
+        within: Duration,
+    ) -> Answered<Option<ResponseError>>;
 
     /// Fences a broker: it leaves every ISR and loses its leaderships until its next heartbeat.
     ///
-    /// Returns [`WireError::Refused`] with `StaleBrokerEpoch` if the broker has restarted, or with `NotController` from
-    /// a standby controller. Nothing has changed then.
-    async fn fence(&self, broker: i32, broker_epoch: i64, metadata_offset: i64, within: Duration) -> Answered<()>;
+    /// Returns [`WireError::Refused`] with `StaleBrokerEpoch` if the broker has restarted, or with
+    /// `NotController` from a standby controller. Nothing has changed then.
+    async fn fence(
+        &self,
+        broker: i32,
+        broker_epoch: i64,
+        metadata_offset: i64,
+        within: Duration,
+    ) -> Answered<()>;
 }
 
 impl LabRequests for Connection {
@@ -146,19 +164,26 @@ impl LabRequests for Connection {
     ) -> Answered<Vec<Appended>> {
         let mut by_topic: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
         for (TopicPartition { topic, partition }, value) in records {
-            let data = PartitionProduceData::default().with_index(*partition).with_records(Some(encode_batch(value)?));
+            let data = PartitionProduceData::default()
+                .with_index(*partition)
+                .with_records(Some(encode_batch(value)?));
             by_topic.entry(topic).or_default().push(data);
         }
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(partitions)
+            TopicProduceData::default()
+                .with_name(topic_name(topic))
+                .with_partition_data(partitions)
         });
         let acks = match acks {
             Acks::Leader => 1,
             Acks::All => -1,
         };
-        let request =
-            ProduceRequest::default().with_acks(acks).with_timeout_ms(millis(wait)).with_topic_data(topics.collect());
-        self.call(Api::Produce, &request, decode_produce, within).await
+        let request = ProduceRequest::default()
+            .with_acks(acks)
+            .with_timeout_ms(millis(wait))
+            .with_topic_data(topics.collect());
+        self.call(Api::Produce, &request, decode_produce, within)
+            .await
     }
 
     async fn fetch(&self, from: &FetchFrom, within: Duration) -> Answered<Fetched> {
@@ -173,7 +198,11 @@ impl LabRequests for Connection {
             .with_max_wait_ms(millis(from.wait))
             .with_min_bytes(1)
             .with_max_bytes(from.bytes_max)
-            .with_topics(vec![FetchTopic::default().with_topic_id(from.topic_id).with_partitions(vec![partition])]);
+            .with_topics(vec![
+                FetchTopic::default()
+                    .with_topic_id(from.topic_id)
+                    .with_partitions(vec![partition]),
+            ]);
         self.call(Api::Fetch, &request, decode_fetch, within).await
     }
 
@@ -185,10 +214,17 @@ impl LabRequests for Connection {
         within: Duration,
     ) -> Answered<Option<ResponseError>> {
         let name = StrBytes::from_string(user.to_owned());
-        let number = if mechanism == SaslMechanism::ScramSha256 { 1 } else { 2 };
+        let number = if mechanism == SaslMechanism::ScramSha256 {
+            1
+        } else {
+            2
+        };
         let request = match password {
-            None => AlterUserScramCredentialsRequest::default()
-                .with_deletions(vec![ScramCredentialDeletion::default().with_name(name).with_mechanism(number)]),
+            None => AlterUserScramCredentialsRequest::default().with_deletions(vec![
+                ScramCredentialDeletion::default()
+                    .with_name(name)
+                    .with_mechanism(number),
+            ]),
             Some(password) => {
                 let salt = Uuid::new_v4().into_bytes();
                 let rounds = NonZeroU32::MIN.saturating_add(u32::from(SCRAM_ITERATIONS - 1));
@@ -205,24 +241,51 @@ impl LabRequests for Connection {
         };
         let first_error = |reader: &mut Reader, version| {
             let response: AlterUserScramCredentialsResponse = decode(reader, version)?;
-            let error = response.results.iter().find_map(|result| ResponseError::try_from_code(result.error_code));
+            let error = response
+                .results
+                .iter()
+                .find_map(|result| ResponseError::try_from_code(result.error_code));
             Ok(Decoded::of(response.throttle_time_ms, error))
         };
-        self.call(Api::AlterUserScramCredentials, &request, first_error, within).await
+        self.call(
+            Api::AlterUserScramCredentials,
+            &request,
+            first_error,
+            within,
+        )
+        .await
     }
 
-    async fn delete_topics(&self, names: &[String], within: Duration) -> Answered<Option<ResponseError>> {
-        let topics = names.iter().map(|name| DeleteTopicState::default().with_name(Some(topic_name(name))));
-        let request = DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(millis(within));
+    async fn delete_topics(
+        &self,
+        names: &[String],
+        within: Duration,
+    ) -> Answered<Option<ResponseError>> {
+        let topics = names
+            .iter()
+            .map(|name| DeleteTopicState::default().with_name(Some(topic_name(name))));
+        let request = DeleteTopicsRequest::default()
+            .with_topics(topics.collect())
+            .with_timeout_ms(millis(within));
         let first_error = |reader: &mut Reader, version| {
             let response: DeleteTopicsResponse = decode(reader, version)?;
-            let error = response.responses.iter().find_map(|result| ResponseError::try_from_code(result.error_code));
+            let error = response
+                .responses
+                .iter()
+                .find_map(|result| ResponseError::try_from_code(result.error_code));
             Ok(Decoded::of(response.throttle_time_ms, error))
         };
-        self.call(Api::DeleteTopics, &request, first_error, within).await
+        self.call(Api::DeleteTopics, &request, first_error, within)
+            .await
     }
 
-    async fn fence(&self, broker: i32, broker_epoch: i64, metadata_offset: i64, within: Duration) -> Answered<()> {
+    async fn fence(
+        &self,
+        broker: i32,
+        broker_epoch: i64,
+        metadata_offset: i64,
+        within: Duration,
+    ) -> Answered<()> {
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(broker))
             .with_broker_epoch(broker_epoch)
@@ -231,14 +294,19 @@ impl LabRequests for Connection {
         let only_error = |reader: &mut Reader, version| {
             let response: BrokerHeartbeatResponse = decode(reader, version)?;
             let error = ResponseError::try_from_code(response.error_code);
-            Ok(Decoded { error, ..Decoded::of(response.throttle_time_ms, ()) })
+            Ok(Decoded {
+                error,
+                ..Decoded::of(response.throttle_time_ms, ())
+            })
         };
-        self.call(Api::BrokerHeartbeat, &request, only_error, within).await
+        self.call(Api::BrokerHeartbeat, &request, only_error, within)
+            .await
     }
 }
 
 fn decode<R: Decodable>(reader: &mut Reader, version: i16) -> Result<R, Malformed> {
-    R::decode(&mut reader.take_rest(), version).map_err(|_error| reader.malformed("kafka-protocol cannot decode it"))
+    R::decode(&mut reader.take_rest(), version)
+        .map_err(|_error| reader.malformed("kafka-protocol cannot decode it"))
 }
 
 fn decode_produce(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<Appended>>, Malformed> {
@@ -246,7 +314,8 @@ fn decode_produce(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<Appen
     let appended = response.responses.iter().flat_map(|topic| {
         topic.partition_responses.iter().map(|result| Appended {
             partition: TopicPartition::new(topic.name.as_str(), result.index),
-            offset: ResponseError::try_from_code(result.error_code).map_or(Ok(result.base_offset), Err),
+            offset: ResponseError::try_from_code(result.error_code)
+                .map_or(Ok(result.base_offset), Err),
         })
     });
     Ok(Decoded::of(response.throttle_time_ms, appended.collect()))
@@ -255,10 +324,18 @@ fn decode_produce(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<Appen
 fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, Malformed> {
     let response: FetchResponse = decode(reader, version)?;
     if let error @ Some(_) = ResponseError::try_from_code(response.error_code) {
-        return Ok(Decoded { error, ..Decoded::of(response.throttle_time_ms, Fetched::default()) });
+        return Ok(Decoded {
+            error,
+            ..Decoded::of(response.throttle_time_ms, Fetched::default())
+        });
     }
-    let partition = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let partition = partition.ok_or_else(|| reader.malformed("the partition is missing in the answer"))?;
+    let partition = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next();
+    let partition =
+        partition.ok_or_else(|| reader.malformed("the partition is missing in the answer"))?;
     // Kafka sends -1 for an offset that does not exist.
     let fetched = Fetched {
         error: ResponseError::try_from_code(partition.error_code),
@@ -291,9 +368,16 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
     RecordBatchEncoder::encode(
         &mut batch,
         [&record],
-        &RecordEncodeOptions { version: 2, compression: Compression::None },
+        &RecordEncodeOptions {
+            version: 2,
+            compression: Compression::None,
+        },
     )
-    .map_err(|error| WireError::Unsendable { api, version: api.versions().max, what: error.to_string() })?;
+    .map_err(|error| WireError::Unsendable {
+        api,
+        version: api.versions().max,
+        what: error.to_string(),
+    })?;
     Ok(batch.freeze())
 }
 
@@ -301,19 +385,32 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
 fn decode_batches(mut bytes: Bytes) -> Result<Vec<Batch>, Malformed> {
     let mut batches = Vec::new();
     while starts_with_complete_batch(&bytes) {
-        let invalid = Malformed { what: "a record batch is damaged, compressed or empty", left_bytes: bytes.len() };
-        let records = RecordBatchDecoder::decode(&mut bytes).map_err(|_error| invalid)?.records;
+        let invalid = Malformed {
+            what: "a record batch is damaged, compressed or empty",
+            left_bytes: bytes.len(),
+        };
+        let records = RecordBatchDecoder::decode(&mut bytes)
+            .map_err(|_error| invalid)?
+            .records;
         let (first, last) = records.first().zip(records.last()).ok_or(invalid)?;
         let (base_offset, next_offset) = (first.offset, last.offset + 1);
         let (leader_epoch, control) = (first.partition_leader_epoch, first.control);
-        batches.push(Batch { base_offset, next_offset, leader_epoch, control, records });
+        batches.push(Batch {
+            base_offset,
+            next_offset,
+            leader_epoch,
+            control,
+            records,
+        });
     }
     Ok(batches)
 }
 
 /// A batch begins with its offset (8 bytes) and the length of the rest (4 bytes).
 fn starts_with_complete_batch(bytes: &[u8]) -> bool {
-    let Some((&[.., a, b, c, d], rest)) = bytes.split_first_chunk::<12>() else { return false };
+    let Some((&[.., a, b, c, d], rest)) = bytes.split_first_chunk::<12>() else {
+        return false;
+    };
     u32::from_be_bytes([a, b, c, d]) as usize <= rest.len()
 }
 
@@ -327,8 +424,14 @@ mod tests {
         let two = Bytes::from(batch.repeat(2));
         let read = decode_batches(two.clone()).unwrap();
         assert_eq!(read.len(), 2);
-        assert_eq!((read[0].base_offset, read[0].next_offset, read[0].control), (0, 1, false));
-        assert_eq!(read[0].records[0].value.as_deref(), Some(b"a value".as_slice()));
+        assert_eq!(
+            (read[0].base_offset, read[0].next_offset, read[0].control),
+            (0, 1, false)
+        );
+        assert_eq!(
+            read[0].records[0].value.as_deref(),
+            Some(b"a value".as_slice())
+        );
         for missing in 1..batch.len() {
             let read = decode_batches(two.slice(..two.len() - missing)).unwrap();
             assert_eq!(read.len(), 1, "the last {missing} bytes are missing");

@@ -1,8 +1,9 @@
 //! Reserves loopback ports for the lifetime of a cluster, even while no process listens on them.
 //!
-//! A reservation is a socket that is bound with SO_REUSEADDR but does not listen. Linux then lets another socket with
-//! SO_REUSEADDR (Kafka's or a proxy's) listen on the port. Linux never assigns the port to a program that asks for any
-//! free port, and it refuses connections while no process listens.
+//! A reservation is a socket that is bound with SO_REUSEADDR but does not listen. Linux then lets
+//! another socket with SO_REUSEADDR (Kafka's or a proxy's) listen on the port. Linux never assigns
+//! the port to a program that asks for any free port, and it refuses connections while no process
+//! listens.
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -24,8 +25,13 @@ impl ReservedPort {
     /// Reserves this address. Port 0 selects any free port.
     pub(crate) fn at(address: SocketAddrV4) -> Result<Self, LabError> {
         let held = bind(address.into()).map_err(LabError::socket(format!("reserve {address}")))?;
-        let address = held.local_addr().map_err(LabError::socket("read a reserved address"))?;
-        Ok(Self { address, _held: held })
+        let address = held
+            .local_addr()
+            .map_err(LabError::socket("read a reserved address"))?;
+        Ok(Self {
+            address,
+            _held: held,
+        })
     }
 
     /// Reserves the same port number on 127.0.0.1 and on all `others`.
@@ -34,7 +40,11 @@ impl ReservedPort {
         for _ in 0..ATTEMPTS_MAX {
             let first = Self::any()?;
             let port = first.address.port();
-            match others.iter().map(|ip| Self::at(SocketAddrV4::new(*ip, port))).collect() {
+            match others
+                .iter()
+                .map(|ip| Self::at(SocketAddrV4::new(*ip, port)))
+                .collect()
+            {
                 Ok(rest) => return Ok((first, rest)),
                 Err(error) => last = Some(error),
             }
@@ -46,7 +56,8 @@ impl ReservedPort {
         self.address
     }
 
-    /// Listens on the port. If the listener is dropped, the port stays reserved but refuses connections.
+    /// Listens on the port. If the listener is dropped, the port stays reserved but refuses
+    /// connections.
     pub(crate) fn listen(&self, backlog: u32) -> io::Result<TcpListener> {
         bind(self.address)?.listen(backlog)
     }

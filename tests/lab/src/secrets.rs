@@ -1,7 +1,7 @@
 //! Certificates and passwords for clusters whose listeners need a login.
 //!
-//! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers, and `tanist.crt`, `tanist.key`
-//! and `tanist.password` for Tanist's nodes.
+//! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers, and `tanist.crt`,
+//! `tanist.key` and `tanist.password` for Tanist's nodes.
 
 use std::fmt::{self, Write as _};
 use std::fs;
@@ -25,7 +25,9 @@ pub struct Secrets {
 
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Secrets").field("folder", &self.folder).finish_non_exhaustive()
+        f.debug_struct("Secrets")
+            .field("folder", &self.folder)
+            .finish_non_exhaustive()
     }
 }
 
@@ -33,13 +35,22 @@ impl Secrets {
     pub(crate) fn create(folder: PathBuf) -> Result<Self, LabError> {
         fs::create_dir_all(&folder).map_err(LabError::file("make", &folder))?;
         let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "Tanist lab");
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "Tanist lab");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
-        let secrets = Self { folder, authority: Issuer::new(params, key) };
+        let secrets = Self {
+            folder,
+            authority: Issuer::new(params, key),
+        };
         secrets.write("ca.crt", &certificate.pem())?;
-        let (certificate, key) = secrets.issue("kafka", vec!["localhost".to_owned(), "127.0.0.1".to_owned()], None)?;
+        let (certificate, key) = secrets.issue(
+            "kafka",
+            vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
+            None,
+        )?;
         secrets.write("kafka.pem", &format!("{key}{certificate}"))?;
         secrets.renew_client_certificate(None)?;
         secrets.write_password(PASSWORD)?;
@@ -63,13 +74,19 @@ impl Secrets {
     }
 
     /// Returns a certificate and its key, both as PEM.
-    fn issue(&self, name: &str, hosts: Vec<String>, valid_for: Option<Duration>) -> Result<(String, String), LabError> {
+    fn issue(
+        &self,
+        name: &str,
+        hosts: Vec<String>,
+        valid_for: Option<Duration>,
+    ) -> Result<(String, String), LabError> {
         let mut params = CertificateParams::new(hosts).map_err(failed)?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_before = date_time_ymd(2025, 1, 1);
         if let Some(valid_for) = valid_for {
-            params.not_after =
-                (std::time::UNIX_EPOCH + Duration::from_millis(tanist::adapters::clock::wall_ms())).into();
+            params.not_after = (std::time::UNIX_EPOCH
+                + Duration::from_millis(tanist::adapters::clock::wall_ms()))
+            .into();
             params.not_after += valid_for;
         }
         let key = KeyPair::generate().map_err(failed)?;
@@ -99,23 +116,37 @@ pub(crate) fn protocol(login: Login) -> &'static str {
 /// Returns the settings of a broker's listener.
 ///
 /// A listener with SASL offers all mechanisms, whatever Tanist's node uses.
-pub(crate) fn listener_settings(secrets: &Secrets, listener: Listener, login: Login) -> Vec<String> {
+pub(crate) fn listener_settings(
+    secrets: &Secrets,
+    listener: Listener,
+    login: Login,
+) -> Vec<String> {
     if login == Login::None {
         return Vec::new();
     }
     let security = "org.apache.kafka.common.security";
     let mut settings = vec![
         "ssl.keystore.type=PEM".to_owned(),
-        format!("ssl.keystore.location={}", secrets.path("kafka.pem").display()),
+        format!(
+            "ssl.keystore.location={}",
+            secrets.path("kafka.pem").display()
+        ),
         "ssl.truststore.type=PEM".to_owned(),
-        format!("ssl.truststore.location={}", secrets.path("ca.crt").display()),
+        format!(
+            "ssl.truststore.location={}",
+            secrets.path("ca.crt").display()
+        ),
     ];
     if login == Login::Certificate {
         settings.push("ssl.client.auth=required".to_owned());
     } else {
-        settings.push("sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER".to_owned());
+        settings.push(
+            "sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER".to_owned(),
+        );
         for mechanism in ["scram-sha-512", "scram-sha-256"] {
-            settings.push(format!("{mechanism}.sasl.jaas.config={security}.scram.ScramLoginModule required;"));
+            settings.push(format!(
+                "{mechanism}.sasl.jaas.config={security}.scram.ScramLoginModule required;"
+            ));
         }
         // The broker accepts tokens without a signature, and needs one itself to start.
         settings.push(format!(
@@ -124,10 +155,14 @@ pub(crate) fn listener_settings(secrets: &Secrets, listener: Listener, login: Lo
         ));
         let password = PASSWORD.replace('"', "\\\\\"");
         settings.push(format!(
-            "plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_{USER}=\"{password}\";"
+            "plain.sasl.jaas.config={security}.plain.PlainLoginModule required \
+             user_{USER}=\"{password}\";"
         ));
     }
-    settings.into_iter().map(|setting| format!("listener.name.{listener}.{setting}")).collect()
+    settings
+        .into_iter()
+        .map(|setting| format!("listener.name.{listener}.{setting}"))
+        .collect()
 }
 
 /// Returns the settings of a Tanist node that describe this login.

@@ -1,8 +1,8 @@
 //! Writes the settings files of Kafka nodes.
 //!
-//! Brokers know controllers by names such as `controller-101`. Each JVM has its own hosts file, which maps these names
-//! to the node's own proxies. IP addresses would let nodes bypass their proxies, because Kafka passes on the
-//! controllers' addresses in its responses.
+//! Brokers know controllers by names such as `controller-101`. Each JVM has its own hosts file,
+//! which maps these names to the node's own proxies. IP addresses would let nodes bypass their
+//! proxies, because Kafka passes on the controllers' addresses in its responses.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -36,14 +36,15 @@ const FIRST_CONTROLLER_ID: i32 = 101;
 const CONTROLLER_COUNT: i32 = 3;
 
 pub(crate) fn nodes(options: &ClusterOptions) -> BTreeMap<i32, ProcessRoles> {
-    let mut nodes: BTreeMap<i32, ProcessRoles> = (1..=options.brokers).map(|id| (id, ProcessRoles::Broker)).collect();
+    let mut nodes: BTreeMap<i32, ProcessRoles> = (1..=options.brokers)
+        .map(|id| (id, ProcessRoles::Broker))
+        .collect();
     match options.kraft_mode {
-        KraftMode::Isolated => {
-            nodes.extend((0..CONTROLLER_COUNT).map(|n| (FIRST_CONTROLLER_ID + n, ProcessRoles::Controller)))
-        }
-        KraftMode::Combined => {
-            nodes.extend((1..=CONTROLLER_COUNT.min(options.brokers)).map(|id| (id, ProcessRoles::Both)))
-        }
+        KraftMode::Isolated => nodes.extend(
+            (0..CONTROLLER_COUNT).map(|n| (FIRST_CONTROLLER_ID + n, ProcessRoles::Controller)),
+        ),
+        KraftMode::Combined => nodes
+            .extend((1..=CONTROLLER_COUNT.min(options.brokers)).map(|id| (id, ProcessRoles::Both))),
     }
     nodes
 }
@@ -69,8 +70,11 @@ pub(crate) fn properties(
         .controllers()
         .map(|(id, address)| format!("{}@{}:{}", id.0, controller_name(id.0), address.port()))
         .collect();
-    let log_directories: Vec<String> =
-        options.log_directories(node).iter().map(|folder| folder.display().to_string()).collect();
+    let log_directories: Vec<String> = options
+        .log_directories(node)
+        .iter()
+        .map(|folder| folder.display().to_string())
+        .collect();
     let mut lines = vec![
         format!("process.roles={role}"),
         format!("node.id={id}"),
@@ -78,7 +82,10 @@ pub(crate) fn properties(
         format!("listeners={}", own.join(",")),
         format!("advertised.listeners={}", advertised.join(",")),
         format!("controller.listener.names={CONTROLLER_LISTENER}"),
-        format!("listener.security.protocol.map={}", security_protocols(options)),
+        format!(
+            "listener.security.protocol.map={}",
+            security_protocols(options)
+        ),
         format!("log.dirs={}", log_directories.join(",")),
     ];
     if role.is_broker() {
@@ -99,7 +106,11 @@ pub(crate) fn properties(
     }
     if role.is_broker() {
         for node in TANIST_NODES {
-            lines.extend(secrets::listener_settings(secrets, Listener::Tanist(node), options.login(node)));
+            lines.extend(secrets::listener_settings(
+                secrets,
+                Listener::Tanist(node),
+                options.login(node),
+            ));
         }
     }
     lines.extend(SMALL_MACHINE_SETTINGS.map(str::to_owned));
@@ -111,7 +122,8 @@ pub(crate) fn properties(
     lines.join("\n")
 }
 
-/// Settings that let six JVMs run on two cores and start within ten seconds. None of them affects failover.
+/// Settings that let six JVMs run on two cores and start within ten seconds. None of them affects
+/// failover.
 const SMALL_MACHINE_SETTINGS: [&str; 10] = [
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
@@ -127,8 +139,11 @@ const SMALL_MACHINE_SETTINGS: [&str; 10] = [
     "initial.broker.registration.timeout.ms=180000",
 ];
 
-const TUNED_TIMEOUTS: [&str; 3] =
-    ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000"];
+const TUNED_TIMEOUTS: [&str; 3] = [
+    "broker.session.timeout.ms=3000",
+    "broker.heartbeat.interval.ms=500",
+    "replica.lag.time.max.ms=5000",
+];
 
 const ACL_SETTINGS: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -147,12 +162,21 @@ fn client_listener_name(listener: Listener) -> String {
 }
 
 fn security_protocols(options: &ClusterOptions) -> String {
-    let plain =
-        [CONTROLLER_LISTENER.to_owned(), REPLICATION_LISTENER.to_owned(), client_listener_name(Listener::Clients)];
-    let mut protocols: Vec<String> = plain.iter().map(|name| format!("{name}:PLAINTEXT")).collect();
+    let plain = [
+        CONTROLLER_LISTENER.to_owned(),
+        REPLICATION_LISTENER.to_owned(),
+        client_listener_name(Listener::Clients),
+    ];
+    let mut protocols: Vec<String> = plain
+        .iter()
+        .map(|name| format!("{name}:PLAINTEXT"))
+        .collect();
     for node in TANIST_NODES {
         let protocol = secrets::protocol(options.login(node));
-        protocols.push(format!("{}:{protocol}", client_listener_name(Listener::Tanist(node))));
+        protocols.push(format!(
+            "{}:{protocol}",
+            client_listener_name(Listener::Tanist(node))
+        ));
     }
     protocols.join(",")
 }
@@ -160,31 +184,54 @@ fn security_protocols(options: &ClusterOptions) -> String {
 /// Returns a node's entries for `listeners` and for `advertised.listeners`, in pairs.
 fn listeners(links: &Links, id: i32) -> Vec<(String, String)> {
     let broker = BrokerId(id);
-    let clients = Listener::all().map(|listener| (client_listener_name(listener), Route::Client(broker, listener)));
-    let routes = [(REPLICATION_LISTENER.to_owned(), Route::Replication(broker))].into_iter().chain(clients);
+    let clients = Listener::all().map(|listener| {
+        (
+            client_listener_name(listener),
+            Route::Client(broker, listener),
+        )
+    });
+    let routes = [(REPLICATION_LISTENER.to_owned(), Route::Replication(broker))]
+        .into_iter()
+        .chain(clients);
     // A node that is only a controller has none of these routes.
     let of_broker = routes.filter_map(|(name, route)| {
-        Some((format!("{name}://{}", links.direct(route)?), format!("{name}://{}", links.advertised(route)?)))
+        Some((
+            format!("{name}://{}", links.direct(route)?),
+            format!("{name}://{}", links.advertised(route)?),
+        ))
     });
-    let of_controller = links.controllers().filter(|(own, _)| *own == ControllerId(id)).map(|(_, address)| {
-        let listener = format!("{CONTROLLER_LISTENER}://{}:{}", controller_name(id), address.port());
-        (listener.clone(), listener)
-    });
+    let of_controller = links
+        .controllers()
+        .filter(|(own, _)| *own == ControllerId(id))
+        .map(|(_, address)| {
+            let listener = format!(
+                "{CONTROLLER_LISTENER}://{}:{}",
+                controller_name(id),
+                address.port()
+            );
+            (listener.clone(), listener)
+        });
     of_broker.chain(of_controller).collect()
 }
 
-/// Returns a node's hosts file. A broker finds the controllers at its proxies, and a controller finds all of them at
-/// 127.0.0.1.
+/// Returns a node's hosts file. A broker finds the controllers at its proxies, and a controller
+/// finds all of them at 127.0.0.1.
 pub(crate) fn hosts(options: &ClusterOptions, id: i32) -> String {
     let nodes = nodes(options);
     let broker = nodes.get(&id).is_some_and(|role| role.is_broker());
-    let lines = nodes.iter().filter(|(_, role)| role.is_controller()).map(|(controller, _)| {
-        let address = if broker && *controller != id {
-            controller_proxy_address(BrokerId(id))
-        } else {
-            std::net::Ipv4Addr::LOCALHOST
-        };
-        format!("{address} {}\n", controller_name(*controller))
-    });
-    ["127.0.0.1 localhost\n".to_owned()].into_iter().chain(lines).collect()
+    let lines = nodes
+        .iter()
+        .filter(|(_, role)| role.is_controller())
+        .map(|(controller, _)| {
+            let address = if broker && *controller != id {
+                controller_proxy_address(BrokerId(id))
+            } else {
+                std::net::Ipv4Addr::LOCALHOST
+            };
+            format!("{address} {}\n", controller_name(*controller))
+        });
+    ["127.0.0.1 localhost\n".to_owned()]
+        .into_iter()
+        .chain(lines)
+        .collect()
 }

@@ -1,7 +1,8 @@
-//! Runs three real Tanist nodes next to a real Kafka cluster, on free ports and with their own folders.
+//! Runs three real Tanist nodes next to a real Kafka cluster, on free ports and with their own
+//! folders.
 //!
-//! The nodes reach each other through proxies, so that tests can isolate a node. Tests control the nodes only as an
-//! operator could: through processes, files and the command line.
+//! The nodes reach each other through proxies, so that tests can isolate a node. Tests control the
+//! nodes only as an operator could: through processes, files and the command line.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -33,7 +34,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Mode `auto`, with short times for tests.
-const AUTO: [&str; 3] = ["act.mode = \"auto\"", "act.failback_after = \"1s\"", "detect.healthy_after = \"1s\""];
+const AUTO: [&str; 3] = [
+    "act.mode = \"auto\"",
+    "act.failback_after = \"1s\"",
+    "detect.healthy_after = \"1s\"",
+];
 
 #[derive(Debug, Clone)]
 pub struct TrioOptions {
@@ -47,12 +52,17 @@ pub struct TrioOptions {
 impl TrioOptions {
     /// Returns the options of a trio in mode `auto`, with short times for tests.
     pub fn auto(program: impl Into<PathBuf>) -> Self {
-        Self { program: program.into(), settings: AUTO.map(str::to_owned).to_vec(), cluster_id: None }
+        Self {
+            program: program.into(),
+            settings: AUTO.map(str::to_owned).to_vec(),
+            cluster_id: None,
+        }
     }
 
     /// Adds a setting, or replaces the one with the same key.
     pub fn with_setting(mut self, name: &str, value: &str) -> Self {
-        self.settings.retain(|line| line.split(" = ").next() != Some(name));
+        self.settings
+            .retain(|line| line.split(" = ").next() != Some(name));
         self.settings.push(format!("{name} = {value}"));
         self
     }
@@ -95,7 +105,11 @@ impl CommandOutput {
 }
 
 impl Trio {
-    pub async fn start(cluster: &Cluster, folder: &Path, options: TrioOptions) -> Result<Self, LabError> {
+    pub async fn start(
+        cluster: &Cluster,
+        folder: &Path,
+        options: TrioOptions,
+    ) -> Result<Self, LabError> {
         let trio = Self::prepare(cluster, folder, options)?;
         trio.init().await?;
         for id in NODE_IDS {
@@ -108,15 +122,25 @@ impl Trio {
         for id in NODE_IDS {
             let output = self.run_command(id, &["node", "init"]).await?;
             if output.exit_code != 0 {
-                return Err(LabError::Command { command: format!("tanist node init ({id})"), output: output.stderr });
+                return Err(LabError::Command {
+                    command: format!("tanist node init ({id})"),
+                    output: output.stderr,
+                });
             }
         }
         Ok(())
     }
 
     /// Writes the settings files of three nodes. Does not start anything.
-    pub fn prepare(cluster: &Cluster, folder: &Path, options: TrioOptions) -> Result<Self, LabError> {
-        let ports: Vec<ReservedPort> = NODE_IDS.iter().map(|_| ReservedPort::any()).collect::<Result<_, _>>()?;
+    pub fn prepare(
+        cluster: &Cluster,
+        folder: &Path,
+        options: TrioOptions,
+    ) -> Result<Self, LabError> {
+        let ports: Vec<ReservedPort> = NODE_IDS
+            .iter()
+            .map(|_| ReservedPort::any())
+            .collect::<Result<_, _>>()?;
         let mut links = Vec::new();
         for from in NODE_IDS {
             for (to, port) in NODE_IDS.iter().zip(&ports).filter(|(to, _)| **to != from) {
@@ -130,12 +154,25 @@ impl Trio {
             fs::create_dir_all(&node_folder).map_err(LabError::file("make", &node_folder))?;
             let config = node_folder.join("tanist.toml");
             let (process, http_port) = (Mutex::new(None), ReservedPort::any()?);
-            let node = TrioNode { id: *id, config, folder: node_folder, process, port, http_port };
+            let node = TrioNode {
+                id: *id,
+                config,
+                folder: node_folder,
+                process,
+                port,
+                http_port,
+            };
             let text = settings(&node, &links, cluster, &options);
             fs::write(&node.config, text).map_err(LabError::file("write", &node.config))?;
             nodes.push(node);
         }
-        Ok(Self { options, nodes, links, spawner: ProcessSpawner::start()?, folder: folder.to_owned() })
+        Ok(Self {
+            options,
+            nodes,
+            links,
+            spawner: ProcessSpawner::start()?,
+            folder: folder.to_owned(),
+        })
     }
 
     pub fn folder(&self) -> &Path {
@@ -162,16 +199,31 @@ impl Trio {
 
     pub fn start_node(&self, id: u8) -> Result<(), LabError> {
         let node = self.node(id)?;
-        let (tanist, config) = (self.options.program.display().to_string(), node.config.display().to_string());
-        let program =
-            ["nice", "-n", &HIGH_PRIORITY.to_string(), &tanist, "run", "--config", &config].map(str::to_owned);
-        let process = self.spawner.spawn(&format!("tanist n{id}"), &program, &node.folder.join("log"))?;
+        let (tanist, config) = (
+            self.options.program.display().to_string(),
+            node.config.display().to_string(),
+        );
+        let program = [
+            "nice",
+            "-n",
+            &HIGH_PRIORITY.to_string(),
+            &tanist,
+            "run",
+            "--config",
+            &config,
+        ]
+        .map(str::to_owned);
+        let process =
+            self.spawner
+                .spawn(&format!("tanist n{id}"), &program, &node.folder.join("log"))?;
         *lock(&node.process) = Some(process);
         Ok(())
     }
 
     pub fn signal(&self, id: u8, signal: Signal) -> Result<(), LabError> {
-        lock(&self.node(id)?.process).as_ref().map_or(Ok(()), |process| process.signal(signal))
+        lock(&self.node(id)?.process)
+            .as_ref()
+            .map_or(Ok(()), |process| process.signal(signal))
     }
 
     /// Kills a node's process and waits until it has exited.
@@ -183,19 +235,29 @@ impl Trio {
 
     /// Cuts, freezes or opens all connections between this node and the other two.
     pub fn set_peer_links(&self, id: u8, gate: Gate) {
-        for (_, _, link) in self.links.iter().filter(|(from, to, _)| *from == id || *to == id) {
+        for (_, _, link) in self
+            .links
+            .iter()
+            .filter(|(from, to, _)| *from == id || *to == id)
+        {
             link.set(|mode| mode.gate = gate);
         }
     }
 
     pub fn pid(&self, id: u8) -> Option<u32> {
-        lock(&self.node(id).ok()?.process).as_ref().map(Process::pid)
+        lock(&self.node(id).ok()?.process)
+            .as_ref()
+            .map(Process::pid)
     }
 
     pub fn log_tail(&self, id: u8) -> String {
         self.node(id).map_or_else(
             |error| error.to_string(),
-            |node| lock(&node.process).as_ref().map_or_else(|| "(not running)".to_owned(), Process::log_tail),
+            |node| {
+                lock(&node.process)
+                    .as_ref()
+                    .map_or_else(|| "(not running)".to_owned(), Process::log_tail)
+            },
         )
     }
 
@@ -206,9 +268,17 @@ impl Trio {
     /// Runs a `tanist` command with this node's settings file.
     pub async fn run_command(&self, id: u8, arguments: &[&str]) -> Result<CommandOutput, LabError> {
         let mut command = tokio::process::Command::new(&self.options.program);
-        command.args(arguments).arg("--config").arg(&self.node(id)?.config).stdin(Stdio::null()).kill_on_drop(true);
+        command
+            .args(arguments)
+            .arg("--config")
+            .arg(&self.node(id)?.config)
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
         let text = arguments.join(" ");
-        let failed = |output: String| LabError::Command { command: format!("tanist {text}"), output };
+        let failed = |output: String| LabError::Command {
+            command: format!("tanist {text}"),
+            output,
+        };
         let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
         let ended = ended.map_err(|_| failed(format!("no answer within {COMMAND_TIMEOUT:?}")))?;
         let ended = ended.map_err(|error| failed(error.to_string()))?;
@@ -221,20 +291,35 @@ impl Trio {
 
     /// Runs `tanist status`. Returns `None` if the node does not answer.
     pub async fn status(&self, id: u8) -> Option<Value> {
-        self.run_command(id, &["status", "-o", "json"]).await.ok()?.json().ok()
+        self.run_command(id, &["status", "-o", "json"])
+            .await
+            .ok()?
+            .json()
+            .ok()
     }
 
     /// Approves a plan that waits for a person. Returns whether there was one.
     pub async fn approve_pending(&self) -> Result<bool, LabError> {
-        let status = self.status(NODE_IDS[0]).await.and_then(|mut answer| answer.get_mut("status").map(Value::take));
+        let status = self
+            .status(NODE_IDS[0])
+            .await
+            .and_then(|mut answer| answer.get_mut("status").map(Value::take));
         let status = status.and_then(|status| serde_json::from_value::<StatusView>(status).ok());
-        let pending =
-            status.into_iter().flat_map(|status| status.incidents).find_map(|incident| match incident.state {
+        let pending = status
+            .into_iter()
+            .flat_map(|status| status.incidents)
+            .find_map(|incident| match incident.state {
                 Some(IncidentState::PendingApproval(plan)) => Some(plan),
                 _ => None,
             });
-        let Some(plan) = pending else { return Ok(false) };
-        Ok(self.run_command(NODE_IDS[0], &["approve", &plan.short()]).await?.exit_code == 0)
+        let Some(plan) = pending else {
+            return Ok(false);
+        };
+        Ok(self
+            .run_command(NODE_IDS[0], &["approve", &plan.short()])
+            .await?
+            .exit_code
+            == 0)
     }
 
     /// Waits until all running nodes name the same leader, and returns it.
@@ -260,19 +345,38 @@ impl Trio {
         }
     }
 
-    /// Waits until two nodes can reach each of the `brokers` brokers, the log end offsets are known, and no incident is
-    /// open.
-    pub(crate) async fn await_ready(&self, brokers: usize, within: Duration) -> Result<(), LabError> {
+    /// Waits until two nodes can reach each of the `brokers` brokers, the log end offsets are
+    /// known, and no incident is open.
+    pub(crate) async fn await_ready(
+        &self,
+        brokers: usize,
+        within: Duration,
+    ) -> Result<(), LabError> {
         let reachable_from_two_nodes = |broker: &&BrokerView| {
-            2 <= broker.observations.values().filter(|seen| seen.reachability == Reachability::Reachable).count()
+            2 <= broker
+                .observations
+                .values()
+                .filter(|seen| seen.reachability == Reachability::Reachable)
+                .count()
         };
         let is_ready = |status: StatusView| {
             status.leader.is_some()
-                && status.brokers.iter().filter(reachable_from_two_nodes).count() == brokers
+                && status
+                    .brokers
+                    .iter()
+                    .filter(reachable_from_two_nodes)
+                    .count()
+                    == brokers
                 && status.incidents.is_empty()
-                && !status.missing.iter().any(|missing| matches!(missing, MissingData::LogEnds(_)))
+                && !status
+                    .missing
+                    .iter()
+                    .any(|missing| matches!(missing, MissingData::LogEnds(_)))
         };
-        let wait = Wait::begin("the trio to reach every broker, with no open incident", within);
+        let wait = Wait::begin(
+            "the trio to reach every broker, with no open incident",
+            within,
+        );
         while !self.first_status().await.is_some_and(is_ready) {
             wait.pause(READY_POLL_INTERVAL, || self.log_tails()).await?;
         }
@@ -294,7 +398,10 @@ impl Trio {
     }
 
     pub(crate) fn log_tails(&self) -> String {
-        NODE_IDS.iter().map(|id| format!("n{id}:\n{}\n", self.log_tail(*id))).collect()
+        NODE_IDS
+            .iter()
+            .map(|id| format!("n{id}:\n{}\n", self.log_tail(*id)))
+            .collect()
     }
 
     fn node(&self, id: u8) -> Result<&TrioNode, LabError> {
@@ -310,7 +417,9 @@ fn leader_of(answer: &Value) -> Option<u8> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 /// Creates the certificates with which the nodes recognise each other, as an operator does.
@@ -322,33 +431,81 @@ fn create_certificates(folder: &Path, program: &Path) -> Result<(), LabError> {
         .arg("--folder")
         .arg(folder.join(CERTIFICATES))
         .stdin(Stdio::null());
-    let failed = |output: String| LabError::Command { command: "tanist node certificates".to_owned(), output };
-    let output = command.output().map_err(|error| failed(error.to_string()))?;
+    let failed = |output: String| LabError::Command {
+        command: "tanist node certificates".to_owned(),
+        output,
+    };
+    let output = command
+        .output()
+        .map_err(|error| failed(error.to_string()))?;
     let text = || String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() { Ok(()) } else { Err(failed(text())) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(failed(text()))
+    }
 }
 
 /// The folder with the certificates of the nodes.
 const CERTIFICATES: &str = "certificates";
 
-fn settings(node: &TrioNode, links: &[(u8, u8, Link)], cluster: &Cluster, options: &TrioOptions) -> String {
-    let TrioNode { id, ref folder, ref port, ref http_port, .. } = *node;
-    let list = |addresses: Vec<SocketAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let mut text =
-        format!("node.id = {id}\nnode.data_dir = {:?}\nnode.listen = \"{}\"\n", folder.join("data"), port.address());
+fn settings(
+    node: &TrioNode,
+    links: &[(u8, u8, Link)],
+    cluster: &Cluster,
+    options: &TrioOptions,
+) -> String {
+    let TrioNode {
+        id,
+        ref folder,
+        ref port,
+        ref http_port,
+        ..
+    } = *node;
+    let list = |addresses: Vec<SocketAddr>| {
+        addresses
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let mut text = format!(
+        "node.id = {id}\nnode.data_dir = {:?}\nnode.listen = \"{}\"\n",
+        folder.join("data"),
+        port.address()
+    );
     let certificates = folder.with_file_name(CERTIFICATES);
-    for (name, file) in [("cert", format!("node-{id}.crt")), ("key", format!("node-{id}.key")), ("ca", "ca.crt".into())]
-    {
+    for (name, file) in [
+        ("cert", format!("node-{id}.crt")),
+        ("key", format!("node-{id}.key")),
+        ("ca", "ca.crt".into()),
+    ] {
         let _ = writeln!(text, "node.tls.{name} = {:?}", certificates.join(file));
     }
     if let Some(cluster) = &options.cluster_id {
         let _ = writeln!(text, "node.cluster = {cluster:?}");
     }
     let listener = Listener::Tanist(NodeId(id.into()));
-    let _ = writeln!(text, "kafka.bootstrap.servers = \"{}\"", list(cluster.bootstrap(listener)));
-    let (login, token_url) = (cluster.options().login(NodeId(id.into())), cluster.options().token_url.as_deref());
-    text.push_str(&secrets::tanist_settings(cluster.secrets(), login, token_url));
-    let _ = writeln!(text, "http.listen = \"{}\"\napi.socket = {:?}", http_port.address(), folder.join("sock"));
+    let _ = writeln!(
+        text,
+        "kafka.bootstrap.servers = \"{}\"",
+        list(cluster.bootstrap(listener))
+    );
+    let (login, token_url) = (
+        cluster.options().login(NodeId(id.into())),
+        cluster.options().token_url.as_deref(),
+    );
+    text.push_str(&secrets::tanist_settings(
+        cluster.secrets(),
+        login,
+        token_url,
+    ));
+    let _ = writeln!(
+        text,
+        "http.listen = \"{}\"\napi.socket = {:?}",
+        http_port.address(),
+        folder.join("sock")
+    );
     for line in &options.settings {
         let _ = writeln!(text, "{line}");
     }

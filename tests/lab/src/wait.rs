@@ -15,14 +15,27 @@ pub(crate) struct Wait {
 
 impl Wait {
     pub(crate) fn begin(awaited: impl Into<String>, within: Duration) -> Self {
-        Self { awaited: awaited.into(), within, deadline: clock::now() + within }
+        Self {
+            awaited: awaited.into(),
+            within,
+            deadline: clock::now() + within,
+        }
     }
 
-    /// Sleeps until the next attempt. After the deadline, returns an error with the state that was last seen.
-    pub(crate) async fn pause(&self, interval: Duration, last_seen: impl FnOnce() -> String) -> Result<(), LabError> {
+    /// Sleeps until the next attempt. After the deadline, returns an error with the state that was
+    /// last seen.
+    pub(crate) async fn pause(
+        &self,
+        interval: Duration,
+        last_seen: impl FnOnce() -> String,
+    ) -> Result<(), LabError> {
         if self.deadline <= clock::now() {
             let awaited = self.awaited.clone();
-            return Err(LabError::TimedOut { awaited, within: self.within, last_seen: last_seen() });
+            return Err(LabError::TimedOut {
+                awaited,
+                within: self.within,
+                last_seen: last_seen(),
+            });
         }
         tokio::time::sleep(interval).await;
         Ok(())

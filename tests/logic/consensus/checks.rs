@@ -1,4 +1,5 @@
-//! The invariants that the simulation checks after every event. They only use the outputs of the nodes.
+//! The invariants that the simulation checks after every event. They only use the outputs of the
+//! nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,12 +33,20 @@ impl Machine {
     /// Decodes a state. No bytes stand for the state of a new trio.
     pub(crate) fn from_bytes(bytes: &[u8], applied: RaftIndex) -> Self {
         if bytes.is_empty() {
-            return Self { applied, head: [0; 32] };
+            return Self {
+                applied,
+                head: [0; 32],
+            };
         }
         let (number, head) = bytes.split_at(8);
-        let machine =
-            Self { applied: RaftIndex(u64::from_be_bytes(number.try_into().unwrap())), head: head.try_into().unwrap() };
-        assert_eq!(machine.applied, applied, "the state must belong to the snapshot's index");
+        let machine = Self {
+            applied: RaftIndex(u64::from_be_bytes(number.try_into().unwrap())),
+            head: head.try_into().unwrap(),
+        };
+        assert_eq!(
+            machine.applied, applied,
+            "the state must belong to the snapshot's index"
+        );
         machine
     }
 
@@ -62,17 +71,29 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    /// At most one node leads in a term, and it has applied everything that earlier leaders have committed.
-    pub(crate) fn role(&mut self, node: NodeId, role: Leadership, machine: &Machine) -> Result<(), Violation> {
+    /// At most one node leads in a term, and it has applied everything that earlier leaders have
+    /// committed.
+    pub(crate) fn role(
+        &mut self,
+        node: NodeId,
+        role: Leadership,
+        machine: &Machine,
+    ) -> Result<(), Violation> {
         match role.role {
             RaftRole::Follower | RaftRole::Candidate => return Ok(()),
             RaftRole::Elected | RaftRole::Leading => {}
         }
         let first = *self.leaders.entry(role.term).or_insert(node);
         if first != node {
-            return Err(Violation(format!("{first} and {node} both lead in term {}", role.term)));
+            return Err(Violation(format!(
+                "{first} and {node} both lead in term {}",
+                role.term
+            )));
         }
-        let missing = self.committed.iter().find(|(index, (term, _))| *term < role.term && machine.applied < **index);
+        let missing = self
+            .committed
+            .iter()
+            .find(|(index, (term, _))| *term < role.term && machine.applied < **index);
         match missing {
             Some((index, _)) if role.role == RaftRole::Leading => Err(Violation(format!(
                 "{node} leads in term {} but has applied only up to {}: it lacks {index}",
@@ -82,7 +103,8 @@ impl Checks {
         }
     }
 
-    /// Every node outputs the same records at the same indexes, in order, and reaches the same state.
+    /// Every node outputs the same records at the same indexes, in order, and reaches the same
+    /// state.
     pub(crate) fn committed(
         &mut self,
         node: NodeId,
@@ -94,7 +116,10 @@ impl Checks {
                 return Err(Violation(format!("{node} outputs {} twice", record.index)));
             }
             let entry = (record.term, record.bytes.to_vec());
-            let first = self.committed.entry(record.index).or_insert_with(|| entry.clone());
+            let first = self
+                .committed
+                .entry(record.index)
+                .or_insert_with(|| entry.clone());
             if *first != entry {
                 return Err(Violation(format!(
                     "{node} outputs a different record at {} than other nodes",
@@ -104,7 +129,10 @@ impl Checks {
             machine.apply(record.index, &record.bytes);
         }
         if committed.up_to < machine.applied {
-            return Err(Violation(format!("{node} goes back from {} to {}", machine.applied, committed.up_to)));
+            return Err(Violation(format!(
+                "{node} goes back from {} to {}",
+                machine.applied, committed.up_to
+            )));
         }
         machine.applied = committed.up_to;
         self.state(node, machine)
@@ -116,7 +144,10 @@ impl Checks {
         if first == machine.head {
             Ok(())
         } else {
-            Err(Violation(format!("{node} has a different state at {} than other nodes", machine.applied)))
+            Err(Violation(format!(
+                "{node} has a different state at {} than other nodes",
+                machine.applied
+            )))
         }
     }
 
@@ -132,13 +163,23 @@ impl Checks {
             expected.apply(*index, bytes);
         }
         if expected.head != machine.head {
-            return Err(Violation(format!("the final state of {node} does not contain all committed records")));
+            return Err(Violation(format!(
+                "the final state of {node} does not contain all committed records"
+            )));
         }
         let is_committed = |token: &u64, index: &RaftIndex| {
-            self.committed.get(index).is_some_and(|(_, bytes)| bytes.get(..8) == Some(&token.to_be_bytes()[..]))
+            self.committed
+                .get(index)
+                .is_some_and(|(_, bytes)| bytes.get(..8) == Some(&token.to_be_bytes()[..]))
         };
-        match self.acknowledged.iter().find(|(token, index)| !is_committed(token, index)) {
-            Some((token, index)) => Err(Violation(format!("acknowledged proposal {token} is missing at {index}"))),
+        match self
+            .acknowledged
+            .iter()
+            .find(|(token, index)| !is_committed(token, index))
+        {
+            Some((token, index)) => Err(Violation(format!(
+                "acknowledged proposal {token} is missing at {index}"
+            ))),
             None => Ok(()),
         }
     }

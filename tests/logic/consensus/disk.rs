@@ -1,8 +1,8 @@
 //! A simulated disk. A crash keeps only some of the unsynced writes, the last one in part.
 //!
-//! The real store writes each [`Persist`] in one transaction and never reads back a part of one (the test `raft_store`
-//! checks this). Here, a partly written one must either be harmless or be refused by `RecoveredState::check`. If it is
-//! refused, the disk keeps its previous state.
+//! The real store writes each [`Persist`] in one transaction and never reads back a part of one
+//! (the test `raft_store` checks this). Here, a partly written one must either be harmless or be
+//! refused by `RecoveredState::check`. If it is refused, the disk keeps its previous state.
 
 use tanist_core::consensus::wire::EntryKind;
 use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
@@ -35,7 +35,12 @@ pub(crate) struct Torn {
 
 impl Disk {
     pub(crate) fn new(durable: RecoveredState, honesty: Honesty) -> Self {
-        Self { durable, volatile: Vec::new(), honesty, torn: Torn::default() }
+        Self {
+            durable,
+            volatile: Vec::new(),
+            honesty,
+            torn: Torn::default(),
+        }
     }
 
     /// Accepts a write without syncing it.
@@ -46,9 +51,16 @@ impl Disk {
     /// Confirms a write. If it asked for a sync, it and all earlier writes now survive a crash.
     pub(crate) fn done(&mut self, token: PersistToken, lie: bool) {
         let skips_sync = lie && self.honesty == Honesty::AcknowledgesBeforeSyncing;
-        let sync_requested = self.volatile.iter().any(|write| write.token == token && write.must_sync);
+        let sync_requested = self
+            .volatile
+            .iter()
+            .any(|write| write.token == token && write.must_sync);
         if sync_requested && !skips_sync {
-            let count = self.volatile.iter().position(|write| write.token == token).map_or(0, |at| at + 1);
+            let count = self
+                .volatile
+                .iter()
+                .position(|write| write.token == token)
+                .map_or(0, |at| at + 1);
             self.sync(count);
         }
     }
@@ -70,7 +82,10 @@ impl Disk {
     }
 
     pub(crate) fn read_back(&self) -> RecoveredState {
-        assert!(self.volatile.is_empty(), "a node must read its disk before it writes");
+        assert!(
+            self.volatile.is_empty(),
+            "a node must read its disk before it writes"
+        );
         self.durable.clone()
     }
 
@@ -88,7 +103,14 @@ impl Disk {
 /// Returns some parts of a write, with only the first of its entries.
 fn torn(write: Persist, chance: u64) -> Persist {
     let keep = |bit: u32| chance >> bit & 1 == 1;
-    let Persist { token, hard_state, mut entries, snapshot, compact_up_to, must_sync } = write;
+    let Persist {
+        token,
+        hard_state,
+        mut entries,
+        snapshot,
+        compact_up_to,
+        must_sync,
+    } = write;
     let choices = u64::try_from(entries.len()).unwrap() + 1;
     entries.truncate(usize::try_from((chance >> 8) % choices).unwrap());
     Persist {
@@ -103,7 +125,12 @@ fn torn(write: Persist, chance: u64) -> Persist {
 
 /// Applies a write and checks it.
 fn apply(durable: &mut RecoveredState, write: Persist) {
-    assert!(write.entries.iter().all(|entry| entry.kind != EntryKind::Unspecified));
+    assert!(
+        write
+            .entries
+            .iter()
+            .all(|entry| entry.kind != EntryKind::Unspecified)
+    );
     let compacts = write.compact_up_to.is_some();
     durable.apply_write(write);
     assert!(!compacts || RaftIndex(0) < durable.compacted_to.index);

@@ -1,4 +1,5 @@
-//! What happens to the simulated nodes: client requests, faults, and the replacement of a wiped node.
+//! What happens to the simulated nodes: client requests, faults, and the replacement of a wiped
+//! node.
 
 use std::time::Duration;
 
@@ -40,7 +41,13 @@ impl World {
             }
             2 => {
                 self.cut.insert((node, other));
-                self.at(span, Event::Heal { from: node, to: other });
+                self.at(
+                    span,
+                    Event::Heal {
+                        from: node,
+                        to: other,
+                    },
+                );
             }
             3 => {
                 self.cut_off(node);
@@ -58,7 +65,8 @@ impl World {
         Ok(())
     }
 
-    /// Wipes a disk while all nodes run, then asks the leader for the replacement until it is complete.
+    /// Wipes a disk while all nodes run, then asks the leader for the replacement until it is
+    /// complete.
     pub(crate) fn operator(&mut self) -> Result<(), Violation> {
         self.at(millis(300), Event::Operator);
         let all_up = self.nodes.values().all(|node| node.peer.is_some());
@@ -70,9 +78,13 @@ impl World {
             // The wiped node never returns.
             self.nodes.remove(&gone);
         }
-        let Some(leader) = self.leading() else { return Ok(()) };
+        let Some(leader) = self.leading() else {
+            return Ok(());
+        };
         self.tokens += 1;
-        let request = self.rejoin.next(self.tokens, &self.nodes[&leader].members.clone());
+        let request = self
+            .rejoin
+            .next(self.tokens, &self.nodes[&leader].members.clone());
         request.map_or(Ok(()), |request| self.input(leader, request))
     }
 }

@@ -23,17 +23,37 @@ fn entry(random: &mut Random, index: u64) -> LogEntry {
         0 => Bytes::new(),
         1 => Bytes::from(vec![0xff; 3]),
         // A member change that adds or removes node 3.
-        2 => Bytes::from(vec![0x12, 4, 8, u8::try_from(random.below(3)).unwrap(), 16, 3]),
+        2 => Bytes::from(vec![
+            0x12,
+            4,
+            8,
+            u8::try_from(random.below(3)).unwrap(),
+            16,
+            3,
+        ]),
         _ => Bytes::from_static(b"record"),
     };
-    let index = if random.chance(900) { index } else { number(random) };
-    LogEntry { kind: i32::try_from(random.below(4)).unwrap(), term: number(random), index, data }
+    let index = if random.chance(900) {
+        index
+    } else {
+        number(random)
+    };
+    LogEntry {
+        kind: i32::try_from(random.below(4)).unwrap(),
+        term: number(random),
+        index,
+        data,
+    }
 }
 
 fn any_message(random: &mut Random) -> RaftPeerMessage {
     let index = number(random);
     let count = random.below(4);
-    let ids = |random: &mut Random| (0..random.below(4)).map(|_| random.below(6)).collect::<Vec<_>>();
+    let ids = |random: &mut Random| {
+        (0..random.below(4))
+            .map(|_| random.below(6))
+            .collect::<Vec<_>>()
+    };
     let members = WireMembers {
         voters: ids(random),
         learners: ids(random),
@@ -49,12 +69,18 @@ fn any_message(random: &mut Random) -> RaftPeerMessage {
     };
     RaftPeerMessage {
         kind: i32::try_from(random.below(13)).unwrap() - 1,
-        to: if random.chance(950) { 1 } else { number(random) },
+        to: if random.chance(950) {
+            1
+        } else {
+            number(random)
+        },
         from: 2 + random.below(2),
         term: number(random),
         log_term: number(random),
         index,
-        entries: (1..=count).map(|n| entry(random, index.saturating_add(n))).collect(),
+        entries: (1..=count)
+            .map(|n| entry(random, index.saturating_add(n)))
+            .collect(),
         commit: number(random),
         commit_term: number(random),
         snapshot: random.chance(150).then_some(snapshot),
@@ -79,7 +105,10 @@ fn invalid_messages_never_cause_a_panic() {
         for _ in 0..60 {
             let message = any_message(&mut random);
             let before = single.rejected_count();
-            single.input(Input::Message { from: NodeId(message.from), message: Box::new(message) });
+            single.input(Input::Message {
+                from: NodeId(message.from),
+                message: Box::new(message),
+            });
             if random.chance(200) {
                 single.input(Input::Tick);
             }
@@ -102,10 +131,23 @@ fn invalid_messages_never_cause_a_panic() {
 #[test]
 fn heartbeat_that_commits_lost_entries_stops_the_node() {
     let mut single = follower();
-    single.input(from_node_2(RaftPeerMessage { commit: 40, ..message(6, 2, 0, 0) }));
+    single.input(from_node_2(RaftPeerMessage {
+        commit: 40,
+        ..message(6, 2, 0, 0)
+    }));
     let fault = single.peer.status().fault.expect("a fault");
-    assert!(single.outputs.contains(&Output::Faulted(fault)), "the fault must be an output");
+    assert!(
+        single.outputs.contains(&Output::Faulted(fault)),
+        "the fault must be an output"
+    );
     let error = fault.to_string();
-    assert!(error.contains("up to 40") && error.contains("only 9") && error.contains("rejoin"), "{error}");
-    assert_eq!(single.peer.step(Input::Tick), [], "a stopped peer must have no further outputs");
+    assert!(
+        error.contains("up to 40") && error.contains("only 9") && error.contains("rejoin"),
+        "{error}"
+    );
+    assert_eq!(
+        single.peer.step(Input::Tick),
+        [],
+        "a stopped peer must have no further outputs"
+    );
 }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use tanist_core::consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
-use tanist_core::consensus::{Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState};
+use tanist_core::consensus::{
+    Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState,
+};
 use tanist_model::ids::{NodeId, RaftIndex};
 
 pub(crate) struct SinglePeer {
@@ -12,7 +14,11 @@ pub(crate) struct SinglePeer {
 
 impl SinglePeer {
     pub(crate) fn new(members: Members) -> Self {
-        let (peer, outputs) = Peer::start(PeerOptions::new(NodeId(1), 5), RecoveredState::bootstrap(members)).unwrap();
+        let (peer, outputs) = Peer::start(
+            PeerOptions::new(NodeId(1), 5),
+            RecoveredState::bootstrap(members),
+        )
+        .unwrap();
         Self { peer, outputs }
     }
 
@@ -29,7 +35,10 @@ impl SinglePeer {
     }
 
     pub(crate) fn rejected_count(&self) -> usize {
-        self.outputs.iter().filter(|output| matches!(output, Output::Rejected { .. })).count()
+        self.outputs
+            .iter()
+            .filter(|output| matches!(output, Output::Rejected { .. }))
+            .count()
     }
 }
 
@@ -41,9 +50,17 @@ pub(crate) fn trio() -> Members {
 pub(crate) fn follower() -> SinglePeer {
     let mut single = SinglePeer::new(trio());
     let entries = (2..=9).map(|index| record(index, 2)).collect();
-    let append = RaftPeerMessage { commit: 5, entries, ..message(1, 2, 1, 1) };
+    let append = RaftPeerMessage {
+        commit: 5,
+        entries,
+        ..message(1, 2, 1, 1)
+    };
     single.input(from_node_2(append));
-    assert_eq!(single.peer.status().applied, RaftIndex(5), "the follower must accept the entries");
+    assert_eq!(
+        single.peer.status().applied,
+        RaftIndex(5),
+        "the follower must accept the entries"
+    );
     single
 }
 
@@ -53,35 +70,66 @@ pub(crate) fn leader() -> SinglePeer {
     while single.peer.status().leadership.role != RaftRole::Elected {
         single.input(Input::Tick);
         let mut sent = single.outputs.iter().rev().filter_map(sent_message);
-        let vote_request = sent.find(|sent| sent.to == 2 && asks_for_vote(sent)).cloned();
+        let vote_request = sent
+            .find(|sent| sent.to == 2 && asks_for_vote(sent))
+            .cloned();
         if let Some(vote_request) = vote_request {
-            let granted =
-                RaftPeerMessage { kind: vote_request.kind + 1, term: vote_request.term, ..message(4, 1, 0, 0) };
+            let granted = RaftPeerMessage {
+                kind: vote_request.kind + 1,
+                term: vote_request.term,
+                ..message(4, 1, 0, 0)
+            };
             single.input(from_node_2(granted));
         }
     }
     for token in 0..5 {
-        single.input(Input::Propose(RaftProposal { token, bytes: Bytes::from_static(b"record") }));
+        single.input(Input::Propose(RaftProposal {
+            token,
+            bytes: Bytes::from_static(b"record"),
+        }));
     }
     single
 }
 
 pub(crate) fn sent_message(output: &Output) -> Option<&RaftPeerMessage> {
-    if let Output::Send { message, .. } = output { Some(message) } else { None }
+    if let Output::Send { message, .. } = output {
+        Some(message)
+    } else {
+        None
+    }
 }
 
 pub(crate) fn asks_for_vote(message: &RaftPeerMessage) -> bool {
-    matches!(message.kind(), MessageKind::RequestVote | MessageKind::RequestPreVote)
+    matches!(
+        message.kind(),
+        MessageKind::RequestVote | MessageKind::RequestPreVote
+    )
 }
 
 pub(crate) fn from_node_2(message: RaftPeerMessage) -> Input {
-    Input::Message { from: NodeId(2), message: Box::new(message) }
+    Input::Message {
+        from: NodeId(2),
+        message: Box::new(message),
+    }
 }
 
 pub(crate) fn message(kind: i32, term: u64, index: u64, log_term: u64) -> RaftPeerMessage {
-    RaftPeerMessage { kind, from: 2, to: 1, term, index, log_term, ..RaftPeerMessage::default() }
+    RaftPeerMessage {
+        kind,
+        from: 2,
+        to: 1,
+        term,
+        index,
+        log_term,
+        ..RaftPeerMessage::default()
+    }
 }
 
 pub(crate) fn record(index: u64, term: u64) -> LogEntry {
-    LogEntry { kind: 1, term, index, data: Bytes::from_static(b"record") }
+    LogEntry {
+        kind: 1,
+        term,
+        index,
+        data: Bytes::from_static(b"record"),
+    }
 }

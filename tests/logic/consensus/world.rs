@@ -7,7 +7,8 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tanist_core::consensus::wire::RaftPeerMessage;
 use tanist_core::consensus::{
-    Input, Members, Output, Peer, PeerFault, PeerOptions, PersistToken, RaftRole, RecoveredState, Rejected,
+    Input, Members, Output, Peer, PeerFault, PeerOptions, PersistToken, RaftRole, RecoveredState,
+    Rejected,
 };
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
@@ -19,7 +20,8 @@ use crate::consensus::rejoin::Rejoin;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Chaos {
     None,
-    /// Message loss, delay, reordering and duplicates, partitions, crashes with partly written data, stalled disks.
+    /// Message loss, delay, reordering and duplicates, partitions, crashes with partly written
+    /// data, stalled disks.
     Full,
     /// All of these, and one disk is wiped.
     FullWithWipe,
@@ -27,13 +29,29 @@ pub(crate) enum Chaos {
 
 #[derive(Debug)]
 pub(crate) enum Event {
-    Tick { node: NodeId, incarnation: u64 },
-    Deliver { to: NodeId, from: NodeId, message: Box<RaftPeerMessage> },
-    DiskDone { node: NodeId, incarnation: u64, token: PersistToken },
+    Tick {
+        node: NodeId,
+        incarnation: u64,
+    },
+    Deliver {
+        to: NodeId,
+        from: NodeId,
+        message: Box<RaftPeerMessage>,
+    },
+    DiskDone {
+        node: NodeId,
+        incarnation: u64,
+        token: PersistToken,
+    },
     Client,
     Fault,
-    Restart { node: NodeId },
-    Heal { from: NodeId, to: NodeId },
+    Restart {
+        node: NodeId,
+    },
+    Heal {
+        from: NodeId,
+        to: NodeId,
+    },
     Operator,
 }
 
@@ -97,7 +115,10 @@ impl World {
     }
 
     pub(crate) fn with_trace(self) -> Self {
-        Self { trace: Some(Sha256::new()), ..self }
+        Self {
+            trace: Some(Sha256::new()),
+            ..self
+        }
     }
 
     pub(crate) fn run_for(&mut self, span: Duration) -> Result<(), Violation> {
@@ -119,7 +140,12 @@ impl World {
     pub(crate) fn calm_down(&mut self) -> Result<(), Violation> {
         self.chaos = Chaos::None;
         self.cut.clear();
-        let down: Vec<NodeId> = self.nodes.iter().filter(|(_, node)| node.peer.is_none()).map(|(id, _)| *id).collect();
+        let down: Vec<NodeId> = self
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.peer.is_none())
+            .map(|(id, _)| *id)
+            .collect();
         for id in down {
             self.start(id)?;
         }
@@ -138,7 +164,10 @@ impl World {
             .filter_map(|node| node.peer.as_ref())
             .map(|peer| format!("\n  {:?}", peer.status()))
             .collect();
-        Err(Violation(format!("the members do not agree 30 s after the last fault: {}", states.concat())))
+        Err(Violation(format!(
+            "the members do not agree 30 s after the last fault: {}",
+            states.concat()
+        )))
     }
 
     /// Returns whether every member runs and has applied the same log to its end.
@@ -154,15 +183,24 @@ impl World {
     }
 
     fn members(&self) -> BTreeSet<NodeId> {
-        let newest = self.nodes.values().filter(|node| node.peer.is_some()).max_by_key(|node| node.machine.applied);
+        let newest = self
+            .nodes
+            .values()
+            .filter(|node| node.peer.is_some())
+            .max_by_key(|node| node.machine.applied);
         newest.map(|node| node.members.all()).unwrap_or_default()
     }
 
-    /// Returns the node that considers itself leader. If there are two, returns the one with the newer term.
+    /// Returns the node that considers itself leader. If there are two, returns the one with the
+    /// newer term.
     pub(crate) fn leading(&self) -> Option<NodeId> {
         self.nodes
             .iter()
-            .filter_map(|(id, node)| node.peer.as_ref().map(|peer| (peer.status().leadership, *id)))
+            .filter_map(|(id, node)| {
+                node.peer
+                    .as_ref()
+                    .map(|peer| (peer.status().leadership, *id))
+            })
             .filter(|(role, _)| role.role == RaftRole::Leading)
             .max_by_key(|(role, id)| (role.term, *id))
             .map(|(_, id)| id)
@@ -171,9 +209,14 @@ impl World {
     /// Like [`Self::leading`], but only if another node follows this leader.
     pub(crate) fn leading_with_quorum(&self) -> Option<NodeId> {
         self.leading().filter(|leader| {
-            let follows =
-                |node: &Node| node.peer.as_ref().is_some_and(|peer| peer.status().leadership.leader == Some(*leader));
-            self.nodes.iter().any(|(id, node)| id != leader && follows(node))
+            let follows = |node: &Node| {
+                node.peer
+                    .as_ref()
+                    .is_some_and(|peer| peer.status().leadership.leader == Some(*leader))
+            };
+            self.nodes
+                .iter()
+                .any(|(id, node)| id != leader && follows(node))
         })
     }
 
@@ -183,10 +226,13 @@ impl World {
 
     /// Returns how many partly written disk writes were accepted or refused after crashes.
     pub(crate) fn torn(&self) -> Torn {
-        self.nodes.values().map(|node| node.disk.torn).fold(Torn::default(), |sum, torn| Torn {
-            taken: sum.taken + torn.taken,
-            refused: sum.refused + torn.refused,
-        })
+        self.nodes
+            .values()
+            .map(|node| node.disk.torn)
+            .fold(Torn::default(), |sum, torn| Torn {
+                taken: sum.taken + torn.taken,
+                refused: sum.refused + torn.refused,
+            })
     }
 
     /// Kills a node. Only some of its unsynced writes survive, the last one in part.
@@ -203,7 +249,13 @@ impl World {
 
     /// Drops all messages between this node and the others.
     pub(crate) fn cut_off(&mut self, id: NodeId) {
-        for other in self.nodes.keys().copied().filter(|other| *other != id).collect::<Vec<_>>() {
+        for other in self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|other| *other != id)
+            .collect::<Vec<_>>()
+        {
             self.cut.extend([(id, other), (other, id)]);
         }
     }
@@ -245,14 +297,22 @@ impl World {
             ..PeerOptions::new(id, seed)
         };
         let (tick, first_tick) = (options.tick, millis(self.random.below(50)));
-        let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(());
+        };
         node.machine = Machine::default();
         let (peer, outputs) = Peer::start(options, node.disk.read_back())
             .map_err(|error| Violation(format!("{id} does not start: {error}")))?;
         assert_eq!(tick, millis(50), "the simulation must tick like production");
         node.peer = Some(peer);
         let incarnation = node.incarnation;
-        self.at(first_tick, Event::Tick { node: id, incarnation });
+        self.at(
+            first_tick,
+            Event::Tick {
+                node: id,
+                incarnation,
+            },
+        );
         self.carry_out(id, outputs)
     }
 
@@ -264,18 +324,32 @@ impl World {
                     self.input(node, Input::Tick)?;
                 }
             }
-            Event::Deliver { to, from, message } => self.input(to, Input::Message { from, message })?,
-            Event::DiskDone { node, incarnation, token } => {
+            Event::Deliver { to, from, message } => {
+                self.input(to, Input::Message { from, message })?
+            }
+            Event::DiskDone {
+                node,
+                incarnation,
+                token,
+            } => {
                 if self.is_current_incarnation(node, incarnation) {
                     let lie = self.random.chance(900);
-                    self.nodes.get_mut(&node).expect("the node runs").disk.done(token, lie);
+                    self.nodes
+                        .get_mut(&node)
+                        .expect("the node runs")
+                        .disk
+                        .done(token, lie);
                     self.input(node, Input::Persisted(token))?;
                 }
             }
             Event::Client => self.client()?,
             Event::Fault => self.inject_fault()?,
             Event::Restart { node } => {
-                if self.nodes.get(&node).is_some_and(|node| node.peer.is_none()) {
+                if self
+                    .nodes
+                    .get(&node)
+                    .is_some_and(|node| node.peer.is_none())
+                {
                     self.start(node)?;
                 }
             }
@@ -288,7 +362,9 @@ impl World {
     }
 
     fn is_current_incarnation(&self, id: NodeId, incarnation: u64) -> bool {
-        self.nodes.get(&id).is_some_and(|node| node.peer.is_some() && node.incarnation == incarnation)
+        self.nodes
+            .get(&id)
+            .is_some_and(|node| node.peer.is_some() && node.incarnation == incarnation)
     }
 
     pub(crate) fn input(&mut self, id: NodeId, input: Input) -> Result<(), Violation> {
@@ -312,7 +388,11 @@ impl World {
     fn carry_out_one(&mut self, id: NodeId, output: Output) -> Result<(), Violation> {
         let now = self.now;
         let slow = self.random.chance(5) && self.chaos != Chaos::None;
-        let disk_delay = millis(if slow { self.random.below(1_500) } else { self.random.below(8) });
+        let disk_delay = millis(if slow {
+            self.random.below(1_500)
+        } else {
+            self.random.below(8)
+        });
         let node = self.nodes.get_mut(&id).expect("the node exists");
         match output {
             Output::Send { to, message } => self.send(id, to, message),
@@ -320,15 +400,29 @@ impl World {
                 let (token, incarnation) = (persist.token, node.incarnation);
                 node.disk.write(persist);
                 let delay = disk_delay.max(node.stalled_until.saturating_sub(now));
-                self.at(delay, Event::DiskDone { node: id, incarnation, token });
+                self.at(
+                    delay,
+                    Event::DiskDone {
+                        node: id,
+                        incarnation,
+                        token,
+                    },
+                );
             }
             Output::Committed(committed) => {
                 self.checks.committed(id, &committed, &mut node.machine)?;
-                let committed_proposals: Vec<RaftIndex> =
-                    node.proposed.range(..=committed.up_to).map(|(index, _)| *index).collect();
+                let committed_proposals: Vec<RaftIndex> = node
+                    .proposed
+                    .range(..=committed.up_to)
+                    .map(|(index, _)| *index)
+                    .collect();
                 for index in committed_proposals {
                     let (term, token) = node.proposed.remove(&index).expect("the proposal exists");
-                    if committed.records.iter().any(|record| record.index == index && record.term == term) {
+                    if committed
+                        .records
+                        .iter()
+                        .any(|record| record.index == index && record.term == term)
+                    {
                         self.checks.acknowledged(token, index);
                     }
                 }
@@ -338,7 +432,8 @@ impl World {
             }
             Output::LeadershipChanged(role) => self.checks.role(id, role, &node.machine)?,
             Output::InstallSnapshot { index, state } => {
-                self.snapshots_installed_by_leader += u64::from(RaftIndex(1) < node.machine.applied);
+                self.snapshots_installed_by_leader +=
+                    u64::from(RaftIndex(1) < node.machine.applied);
                 node.machine = Machine::from_bytes(&state, index);
                 self.checks.state(id, &node.machine.clone())?;
             }
@@ -348,16 +443,23 @@ impl World {
                 self.input(id, Input::Compact { up_to: index })?;
             }
             Output::MembersChanged(members) => node.members = members,
-            Output::Rejected { why: Rejected::NotAMember | Rejected::NotFromLeader | Rejected::Overloaded, .. }
+            Output::Rejected {
+                why: Rejected::NotAMember | Rejected::NotFromLeader | Rejected::Overloaded,
+                ..
+            }
             | Output::Dropped { .. } => {}
             Output::Rejected { from, why } => {
-                return Err(Violation(format!("{id} refuses a message from {from}: {why}")));
+                return Err(Violation(format!(
+                    "{id} refuses a message from {from}: {why}"
+                )));
             }
             Output::Faulted(fault @ PeerFault::LostAcknowledged { .. }) => {
                 return Err(Violation(format!("{id}: {fault}")));
             }
             Output::SnapshotTooLarge { .. } => {
-                return Err(Violation(format!("{id} refuses a small snapshot as too large")));
+                return Err(Violation(format!(
+                    "{id} refuses a small snapshot as too large"
+                )));
             }
         }
         Ok(())
@@ -368,11 +470,28 @@ impl World {
         if self.cut.contains(&(from, to)) || (faulty && self.random.chance(30)) {
             return;
         }
-        let copies = if faulty && self.random.chance(20) { 2 } else { 1 };
+        let copies = if faulty && self.random.chance(20) {
+            2
+        } else {
+            1
+        };
         for _ in 0..copies {
             let late = faulty && self.random.chance(20);
-            let delay = millis(1 + if late { self.random.below(1_200) } else { self.random.below(12) });
-            self.at(delay, Event::Deliver { to, from, message: Box::new(message.clone()) });
+            let delay = millis(
+                1 + if late {
+                    self.random.below(1_200)
+                } else {
+                    self.random.below(12)
+                },
+            );
+            self.at(
+                delay,
+                Event::Deliver {
+                    to,
+                    from,
+                    message: Box::new(message.clone()),
+                },
+            );
         }
     }
 

@@ -1,7 +1,10 @@
-//! Runs some cells on a real cluster and compares them with the recording, which must still describe Kafka's behaviour.
+//! Runs some cells on a real cluster and compares them with the recording, which must still
+//! describe Kafka's behaviour.
 
 use tanist_lab::differential::run_on_one_cluster;
-use tanist_sim::differential::{Action, ActionGroup, CellBatch, ClusterKind, InitialState, compare};
+use tanist_sim::differential::{
+    Action, ActionGroup, CellBatch, ClusterKind, InitialState, compare,
+};
 
 use crate::alone::alone;
 use crate::differential::{recording_of, report};
@@ -23,13 +26,23 @@ async fn real_kafka_matches_recording() {
     let _turn = alone();
     let live = |batch: &CellBatch| LIVE.contains(&(batch.state, batch.group));
     let batches: Vec<CellBatch> = CellBatch::all().into_iter().filter(live).collect();
-    let cells: Vec<Action> = batches.iter().flat_map(|batch| batch.cells.clone()).collect();
+    let cells: Vec<Action> = batches
+        .iter()
+        .flat_map(|batch| batch.cells.clone())
+        .collect();
     assert!(8 <= cells.len(), "{cells:?}");
     let recording = recording_of(KAFKA);
     let mut found = Vec::new();
-    for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches).await.unwrap() {
+    for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches)
+        .await
+        .unwrap()
+    {
         let recorded = &recording.cells[&(played.state, played.action)];
-        found.extend(compare::differences(recorded, &played).into_iter().map(|difference| (0, difference)));
+        found.extend(
+            compare::differences(recorded, &played)
+                .into_iter()
+                .map(|difference| (0, difference)),
+        );
     }
     assert!(found.is_empty(), "{}", report(KAFKA, &found));
 }

@@ -1,5 +1,5 @@
-//! Runs the commands of a batch on the Kafka model and reads the same values as the lab does from real Kafka. The
-//! timeouts and waits are those of the lab.
+//! Runs the commands of a batch on the Kafka model and reads the same values as the lab does from
+//! real Kafka. The timeouts and waits are those of the lab.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,22 +10,24 @@ use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Topology};
 use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
 use tanist_sim::differential::reading::{
-    CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata, ReadError, Reading,
-    ReassignmentProgress, ReportedPartition,
+    CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata,
+    ReadError, Reading, ReassignmentProgress, ReportedPartition,
 };
 use tanist_sim::differential::request::HeartbeatEpoch;
-use tanist_sim::differential::script::{BROKERS, CellTopic, FAULTY_BROKER, LARGE_RECORDS, metadata_apply_wait};
+use tanist_sim::differential::script::{
+    BROKERS, CellTopic, FAULTY_BROKER, LARGE_RECORDS, metadata_apply_wait,
+};
 use tanist_sim::differential::state::REBALANCE_INTERVAL;
 use tanist_sim::differential::{
-    Action, CellBatch, CellRecord, ClusterKind, Condition, ControllerLocation, DurationClass, ReadingStage, Recorder,
-    ScriptCommand, ScriptRequest,
+    Action, CellBatch, CellRecord, ClusterKind, Condition, ControllerLocation, DurationClass,
+    ReadingStage, Recorder, ScriptCommand, ScriptRequest,
 };
 use tanist_sim::kafka::Kafka;
 use tanist_sim::kafka::fault::Fault;
 use tanist_sim::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, NewTopic,
-    Reassignment, RecordId, ReplicaAssignment, ReplicaSelection, ReplicationFactorChange, Reply, Request,
-    ThrottleRates, ThrottledReplicas,
+    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+    NewTopic, Reassignment, RecordId, ReplicaAssignment, ReplicaSelection, ReplicationFactorChange,
+    Reply, Request, ThrottleRates, ThrottledReplicas,
 };
 use tanist_sim::kafka::spec::{ClusterSpec, Settings, Version};
 
@@ -44,7 +46,8 @@ const UNUSED_EPOCH_DISTANCE: i64 = 1_000_000;
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(crate) fn version(kafka: &str) -> Version {
-    Version::from_release(kafka).unwrap_or_else(|| panic!("the model does not support Kafka {kafka}"))
+    Version::from_release(kafka)
+        .unwrap_or_else(|| panic!("the model does not support Kafka {kafka}"))
 }
 
 pub(crate) fn run_batch(version: Version, batch: &CellBatch, seed: u64) -> Vec<CellRecord> {
@@ -87,9 +90,13 @@ impl ModelRunner {
             ClusterKind::Tuned | ClusterKind::TunedFreezable | ClusterKind::TunedStallable => {
                 (usual, Settings::tuned(version))
             }
-            ClusterKind::TunedBalancing => {
-                (usual, Settings { rebalance_interval: REBALANCE_INTERVAL, ..Settings::tuned(version) })
-            }
+            ClusterKind::TunedBalancing => (
+                usual,
+                Settings {
+                    rebalance_interval: REBALANCE_INTERVAL,
+                    ..Settings::tuned(version)
+                },
+            ),
             ClusterKind::Stock => (usual, Settings::stock(version)),
             ClusterKind::Combined => (usual.with_combined_nodes(), Settings::stock(version)),
         };
@@ -132,7 +139,11 @@ impl ModelRunner {
                 self.watch();
             }
             ScriptCommand::Prepare(cells, request) => {
-                let cells = if cells.is_empty() { vec![None] } else { cells.into_iter().map(Some).collect() };
+                let cells = if cells.is_empty() {
+                    vec![None]
+                } else {
+                    cells.into_iter().map(Some).collect()
+                };
                 for cell in cells {
                     let answer = self.send(cell, &request);
                     assert_eq!(answer, "ok", "prepare {request:?}");
@@ -150,7 +161,9 @@ impl ModelRunner {
                     recorder.add_wait(duration);
                 }
             }
-            ScriptCommand::TakeReading(stage, write_to) => self.take_reading(stage, &write_to, recorder),
+            ScriptCommand::TakeReading(stage, write_to) => {
+                self.take_reading(stage, &write_to, recorder)
+            }
         }
     }
 
@@ -175,8 +188,14 @@ impl ModelRunner {
         let registrations = truth.registrations();
         for id in BROKERS {
             let now = match registrations.get(&id) {
-                Some(one) => ObservedRegistration { state: one.state, epoch: Some(one.epoch.0) },
-                None => ObservedRegistration { state: BrokerState::Unregistered, epoch: None },
+                Some(one) => ObservedRegistration {
+                    state: one.state,
+                    epoch: Some(one.epoch.0),
+                },
+                None => ObservedRegistration {
+                    state: BrokerState::Unregistered,
+                    epoch: None,
+                },
             };
             if let Some(epoch) = now.epoch {
                 self.broker_epochs.insert(id, epoch);
@@ -204,7 +223,8 @@ impl ModelRunner {
         }
     }
 
-    /// At the start, the active controller runs on the faulty broker. To move it, kill that process and start it again.
+    /// At the start, the active controller runs on the faulty broker. To move it, kill that process
+    /// and start it again.
     fn activate(&mut self, active: ControllerLocation) {
         if active == ControllerLocation::Elsewhere {
             let kill = Fault::kill(FAULTY_BROKER);
@@ -219,7 +239,11 @@ impl ModelRunner {
     }
 
     fn must(&mut self, until: &Condition) {
-        assert_ne!(self.wait(until, HEALTHY_TIMEOUT), DurationClass::Never, "{until:?}");
+        assert_ne!(
+            self.wait(until, HEALTHY_TIMEOUT),
+            DurationClass::Never,
+            "{until:?}"
+        );
     }
 
     fn make(&mut self, topics: &[CellTopic], recorder: &mut Recorder) {
@@ -234,7 +258,11 @@ impl ModelRunner {
 
     fn create(&mut self, cell: Action, replicas: &[BrokerId], min_isr: u16) -> String {
         let layout = ReplicaAssignment::Explicit(vec![replicas.to_vec()]);
-        let topic = NewTopic { name: cell.to_string(), assignment: layout, min_isr: Some(min_isr) };
+        let topic = NewTopic {
+            name: cell.to_string(),
+            assignment: layout,
+            min_isr: Some(min_isr),
+        };
         match self.ask_controller(ClusterRequest::CreateTopic(topic)) {
             Ok(Answer::TopicCreated(topic)) => {
                 self.ids.insert(cell, PartitionId { topic, number: 0 });
@@ -246,8 +274,11 @@ impl ModelRunner {
     }
 
     fn write(&mut self, acks: Acks, preceding_records: u32) {
-        let leaders: Vec<(Action, BrokerId)> =
-            self.cells.iter().filter_map(|cell| Some((*cell, self.state(*cell)?.leader?))).collect();
+        let leaders: Vec<(Action, BrokerId)> = self
+            .cells
+            .iter()
+            .filter_map(|cell| Some((*cell, self.state(*cell)?.leader?)))
+            .collect();
         let requests: Vec<_> = leaders
             .into_iter()
             .map(|(cell, leader)| {
@@ -260,11 +291,20 @@ impl ModelRunner {
             })
             .collect();
         for (cell, answer) in self.gather(requests) {
-            assert!(matches!(answer, Ok(Answer::Produced { .. })), "write to {cell}: {answer:?}");
+            assert!(
+                matches!(answer, Ok(Answer::Produced { .. })),
+                "write to {cell}: {answer:?}"
+            );
         }
     }
 
-    fn produce(&mut self, cell: Action, acks: Acks, preceding_records: u32, timeout: Duration) -> ClusterRequest {
+    fn produce(
+        &mut self,
+        cell: Action,
+        acks: Acks,
+        preceding_records: u32,
+        timeout: Duration,
+    ) -> ClusterRequest {
         self.records += 1;
         ClusterRequest::Produce {
             partition: self.id(cell),
@@ -276,7 +316,10 @@ impl ModelRunner {
     }
 
     fn id(&self, cell: Action) -> PartitionId {
-        self.ids.get(&cell).copied().unwrap_or(PartitionId { topic: TopicId([0xee; 16]), number: 0 })
+        self.ids.get(&cell).copied().unwrap_or(PartitionId {
+            topic: TopicId([0xee; 16]),
+            number: 0,
+        })
     }
 
     fn state(&self, cell: Action) -> Option<&PartitionMetadata> {
@@ -292,10 +335,14 @@ impl ModelRunner {
 
     fn ask_controller(&mut self, request: impl Into<ClusterRequest>) -> Result<Answer, ReadError> {
         let endpoint = Endpoint::Controller(self.controller());
-        self.gather(vec![((), endpoint, request.into(), CALL_TIMEOUT)]).pop().unwrap().1
+        self.gather(vec![((), endpoint, request.into(), CALL_TIMEOUT)])
+            .pop()
+            .unwrap()
+            .1
     }
 
-    /// Sends all requests at once, each on its own connection, and waits for each answer or timeout.
+    /// Sends all requests at once, each on its own connection, and waits for each answer or
+    /// timeout.
     fn gather<K: Clone>(
         &mut self,
         requests: Vec<(K, Endpoint, ClusterRequest, Duration)>,
@@ -305,7 +352,12 @@ impl ModelRunner {
             self.clients += 1;
             let connection_id = ConnectionId::new(Client::Application(self.clients), to);
             let call = self.kafka.send_request(self.now, connection_id, request);
-            pending_calls.push(PendingCall { key, connection: connection_id, call, until: self.now.plus(timeout) });
+            pending_calls.push(PendingCall {
+                key,
+                connection: connection_id,
+                call,
+                until: self.now.plus(timeout),
+            });
         }
         let mut answers = Vec::new();
         while !pending_calls.is_empty() {
@@ -314,12 +366,20 @@ impl ModelRunner {
                 let matches = |delivery: &&Delivery| {
                     delivery.connection == pending.connection && has_answer(delivery, pending.call)
                 };
-                self.received.iter().filter(matches).map(|delivery| delivery.at).min().filter(|at| *at <= pending.until)
+                self.received
+                    .iter()
+                    .filter(matches)
+                    .map(|delivery| delivery.at)
+                    .min()
+                    .filter(|at| *at <= pending.until)
             };
-            let next =
-                pending_calls.iter().enumerate().map(|(index, pending)| (arrival(pending), pending.until, index));
-            let (arrived, until, index) =
-                next.min_by_key(|(arrived, until, index)| (arrived.unwrap_or(*until), *index)).unwrap();
+            let next = pending_calls
+                .iter()
+                .enumerate()
+                .map(|(index, pending)| (arrival(pending), pending.until, index));
+            let (arrived, until, index) = next
+                .min_by_key(|(arrived, until, index)| (arrived.unwrap_or(*until), *index))
+                .unwrap();
             let at = arrived.unwrap_or(until);
             // An earlier event may lead to an earlier answer.
             if let Some(due) = self.kafka.next_due().filter(|due| *due < at) {
@@ -328,36 +388,71 @@ impl ModelRunner {
             }
             self.pass_to(at);
             let pending = pending_calls.remove(index);
-            let answer = if arrived.is_some() { self.answer_of(&pending) } else { Err(ReadError::TimedOut) };
+            let answer = if arrived.is_some() {
+                self.answer_of(&pending)
+            } else {
+                Err(ReadError::TimedOut)
+            };
             self.kafka.close(self.now, pending.connection);
-            self.received.retain(|delivery| delivery.connection != pending.connection);
+            self.received
+                .retain(|delivery| delivery.connection != pending.connection);
             answers.push((pending.key, answer));
         }
         answers
     }
 
     fn answer_of<K>(&self, pending: &PendingCall<K>) -> Result<Answer, ReadError> {
-        let matches =
-            |delivery: &&Delivery| delivery.connection == pending.connection && has_answer(delivery, pending.call);
-        match &self.received.iter().filter(matches).min_by_key(|delivery| delivery.at).unwrap().event {
+        let matches = |delivery: &&Delivery| {
+            delivery.connection == pending.connection && has_answer(delivery, pending.call)
+        };
+        match &self
+            .received
+            .iter()
+            .filter(matches)
+            .min_by_key(|delivery| delivery.at)
+            .unwrap()
+            .event
+        {
             ClientEvent::Answered { answer, .. } => Ok((**answer).clone()),
-            ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Opened => Err(ReadError::Refused),
+            ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Opened => {
+                Err(ReadError::Refused)
+            }
         }
     }
 
     fn send(&mut self, cell: Option<Action>, request: &ScriptRequest) -> String {
         let partition = self.id(cell.unwrap_or(Action::None));
         let request = match request {
-            ScriptRequest::Elect(kind) => Request::ElectLeaders { kind: *kind, partitions: vec![partition] }.into(),
-            ScriptRequest::Reassign { replicas, factor_change } => {
-                let reassignments = vec![Reassignment { partition, replicas: replicas.clone() }];
-                Request::Reassign { reassignments, factor_change: *factor_change }.into()
+            ScriptRequest::Elect(kind) => Request::ElectLeaders {
+                kind: *kind,
+                partitions: vec![partition],
+            }
+            .into(),
+            ScriptRequest::Reassign {
+                replicas,
+                factor_change,
+            } => {
+                let reassignments = vec![Reassignment {
+                    partition,
+                    replicas: replicas.clone(),
+                }];
+                Request::Reassign {
+                    reassignments,
+                    factor_change: *factor_change,
+                }
+                .into()
             }
             ScriptRequest::ReassignTogether(lists) => {
-                let reassignment =
-                    |replicas: &Vec<BrokerId>| Reassignment { partition, replicas: Some(replicas.clone()) };
+                let reassignment = |replicas: &Vec<BrokerId>| Reassignment {
+                    partition,
+                    replicas: Some(replicas.clone()),
+                };
                 let reassignments = lists.iter().map(reassignment).collect();
-                Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed }.into()
+                Request::Reassign {
+                    reassignments,
+                    factor_change: ReplicationFactorChange::Allowed,
+                }
+                .into()
             }
             ScriptRequest::CreateTopic(replicas) => return self.create(cell.unwrap(), replicas, 2),
             ScriptRequest::DeleteTopic => ClusterRequest::DeleteTopic(partition.topic),
@@ -368,17 +463,31 @@ impl ModelRunner {
                     HeartbeatEpoch::Older => present - 1,
                     HeartbeatEpoch::Newer => present + UNUSED_EPOCH_DISTANCE,
                 };
-                ClusterRequest::FenceBroker { broker: *broker, epoch: BrokerEpoch(epoch) }
+                ClusterRequest::FenceBroker {
+                    broker: *broker,
+                    epoch: BrokerEpoch(epoch),
+                }
             }
             ScriptRequest::Unregister(broker) => Request::UnregisterBroker(*broker).into(),
             ScriptRequest::ThrottleAllReplicas => {
-                let throttled = ThrottledReplicas { leader: ReplicaSelection::All, follower: ReplicaSelection::All };
-                ClusterRequest::SetThrottledReplicas { topic: partition.topic, throttled }
+                let throttled = ThrottledReplicas {
+                    leader: ReplicaSelection::All,
+                    follower: ReplicaSelection::All,
+                };
+                ClusterRequest::SetThrottledReplicas {
+                    topic: partition.topic,
+                    throttled,
+                }
             }
-            ScriptRequest::SetLeaderThrottleRate(broker, per_s) => ClusterRequest::SetThrottleRates {
-                broker: *broker,
-                rates: ThrottleRates { leader_bytes_per_s: *per_s, follower_bytes_per_s: None },
-            },
+            ScriptRequest::SetLeaderThrottleRate(broker, per_s) => {
+                ClusterRequest::SetThrottleRates {
+                    broker: *broker,
+                    rates: ThrottleRates {
+                        leader_bytes_per_s: *per_s,
+                        follower_bytes_per_s: None,
+                    },
+                }
+            }
         };
         let by_name = matches!(request, ClusterRequest::DeleteTopic(_));
         let answer = answer_text(self.ask_controller(request));
@@ -406,27 +515,42 @@ impl ModelRunner {
 
     fn holds(&self, until: &Condition) -> bool {
         let broker_state = |broker: &BrokerId| self.brokers.get(broker).map(|known| known.state);
-        let mut states = self.cells.iter().filter_map(|cell| self.state(*cell).map(|state| (*cell, state)));
+        let mut states = self
+            .cells
+            .iter()
+            .filter_map(|cell| self.state(*cell).map(|state| (*cell, state)));
         match until {
             Condition::Fenced(broker) => {
-                matches!(broker_state(broker), Some(BrokerState::Fenced | BrokerState::Unregistered))
+                matches!(
+                    broker_state(broker),
+                    Some(BrokerState::Fenced | BrokerState::Unregistered)
+                )
             }
             Condition::Active(broker) => broker_state(broker) == Some(BrokerState::Active),
-            Condition::Reregistered(broker) => self.broker_epochs.get(broker) != self.first_epochs.get(broker),
+            Condition::Reregistered(broker) => {
+                self.broker_epochs.get(broker) != self.first_epochs.get(broker)
+            }
             Condition::Isr(wanted) => states.all(|(_, state)| state.isr.iter().eq(wanted)),
             Condition::Leaderless => states.all(|(_, state)| state.leader.is_none()),
-            Condition::Balanced => states.all(|(_, state)| state.leader == state.replicas.first().copied()),
+            Condition::Balanced => {
+                states.all(|(_, state)| state.leader == state.replicas.first().copied())
+            }
             Condition::AllHealthy => {
                 let whole = |(cell, state): (Action, &PartitionMetadata)| {
                     state.leader.is_some()
                         && state.isr.len() == state.replicas.len()
                         && self.reassignment(cell).is_none()
                 };
-                BROKERS.iter().all(|id| broker_state(id) == Some(BrokerState::Active)) && states.all(whole)
+                BROKERS
+                    .iter()
+                    .all(|id| broker_state(id) == Some(BrokerState::Active))
+                    && states.all(whole)
             }
-            Condition::OtherControllerActive => {
-                self.kafka.truth().active_controller().is_some_and(|id| id != FAULTY_CONTROLLER)
-            }
+            Condition::OtherControllerActive => self
+                .kafka
+                .truth()
+                .active_controller()
+                .is_some_and(|id| id != FAULTY_CONTROLLER),
             Condition::TimeElapsed => true,
         }
     }
@@ -443,17 +567,33 @@ impl ModelRunner {
     fn read_changes(&mut self) -> Reading {
         let mut registrations = std::mem::take(&mut self.registration_changes);
         for (id, registered) in &self.brokers {
-            registrations.entry(*id).or_insert_with(|| vec![*registered]);
+            registrations
+                .entry(*id)
+                .or_insert_with(|| vec![*registered]);
         }
-        let mut reading = Reading { registrations, ..Reading::default() };
+        let mut reading = Reading {
+            registrations,
+            ..Reading::default()
+        };
         for cell in &self.cells {
             let path = self.partition_changes.remove(cell).unwrap_or_default();
-            reading.cells.insert(*cell, CellReading { states: path, ..CellReading::default() });
+            reading.cells.insert(
+                *cell,
+                CellReading {
+                    states: path,
+                    ..CellReading::default()
+                },
+            );
         }
         reading
     }
 
-    fn take_reading(&mut self, stage: ReadingStage, write_to: &[BrokerId], recorder: &mut Recorder) {
+    fn take_reading(
+        &mut self,
+        stage: ReadingStage,
+        write_to: &[BrokerId],
+        recorder: &mut Recorder,
+    ) {
         self.pass(self.replayed_after);
         let mut reading = self.read_changes();
         if stage != ReadingStage::Before {
@@ -469,7 +609,12 @@ impl ModelRunner {
         let mut requests = Vec::new();
         for broker in BROKERS {
             let request = Request::Metadata(BTreeSet::new()).into();
-            requests.push((ProbeKey::View(broker), Endpoint::Broker(broker), request, ANSWER_TIMEOUT));
+            requests.push((
+                ProbeKey::View(broker),
+                Endpoint::Broker(broker),
+                request,
+                ANSWER_TIMEOUT,
+            ));
         }
         for cell in self.cells.clone() {
             for broker in write_to {
@@ -497,12 +642,22 @@ impl ModelRunner {
         self.pass(REPLICATION_WAIT);
         let partitions: Vec<PartitionId> = self.cells.iter().map(|cell| self.id(*cell)).collect();
         let ends = BROKERS.map(|broker| {
-            (broker, Endpoint::Broker(broker), ClusterRequest::ListOffsets(partitions.clone()), ANSWER_TIMEOUT)
+            (
+                broker,
+                Endpoint::Broker(broker),
+                ClusterRequest::ListOffsets(partitions.clone()),
+                ANSWER_TIMEOUT,
+            )
         });
         for (broker, answer) in self.gather(ends.to_vec()) {
             for cell in self.cells.clone() {
                 let end = end(&answer, self.id(cell));
-                reading.cells.entry(cell).or_default().log_ends.insert(broker, end);
+                reading
+                    .cells
+                    .entry(cell)
+                    .or_default()
+                    .log_ends
+                    .insert(broker, end);
             }
         }
     }
@@ -514,30 +669,59 @@ impl ModelRunner {
             Ok(other) => panic!("metadata: {other:?}"),
             Err(error) => Err(error),
         };
-        let listed = topology.as_ref().map(|seen_topology| listed(seen_topology)).map_err(Clone::clone);
+        let listed = topology
+            .as_ref()
+            .map(|seen_topology| listed(seen_topology))
+            .map_err(Clone::clone);
         reading.listed_brokers.insert(broker, listed);
         for cell in &self.cells {
-            let view = topology.as_ref().map_err(Clone::clone).and_then(|shape| view(shape, self.id(*cell)));
-            reading.cells.entry(*cell).or_default().views.insert(broker, view);
+            let view = topology
+                .as_ref()
+                .map_err(Clone::clone)
+                .and_then(|shape| view(shape, self.id(*cell)));
+            reading
+                .cells
+                .entry(*cell)
+                .or_default()
+                .views
+                .insert(broker, view);
         }
     }
 
     fn sample_metadata_lag(&mut self) -> BTreeMap<BrokerId, MetadataLag> {
-        let mut best: BTreeMap<BrokerId, MetadataLag> =
-            BROKERS.iter().map(|id| (*id, MetadataLag::NotListed)).collect();
+        let mut best: BTreeMap<BrokerId, MetadataLag> = BROKERS
+            .iter()
+            .map(|id| (*id, MetadataLag::NotListed))
+            .collect();
         for sample in 0..LAG_SAMPLES {
             if 0 < sample {
                 self.pass(LAG_SAMPLE_INTERVAL);
             }
-            let Ok(Answer::Quorum(quorum)) = self.ask_controller(ClusterRequest::DescribeQuorum) else { continue };
-            // Combined nodes are listed as voters. The active controller is not listed and is always at the end of the
-            // log.
-            let voters = quorum.voters.into_iter().map(|(id, position)| (BrokerId(id.0), position.log_end));
-            let observers = quorum.observers.into_iter().map(|(id, position)| (id, position.log_end));
-            for (id, at) in observers.chain(voters).chain([(BrokerId(quorum.leader.0), quorum.log_end)]) {
+            let Ok(Answer::Quorum(quorum)) = self.ask_controller(ClusterRequest::DescribeQuorum)
+            else {
+                continue;
+            };
+            // Combined nodes are listed as voters. The active controller is not listed and is
+            // always at the end of the log.
+            let voters = quorum
+                .voters
+                .into_iter()
+                .map(|(id, position)| (BrokerId(id.0), position.log_end));
+            let observers = quorum
+                .observers
+                .into_iter()
+                .map(|(id, position)| (id, position.log_end));
+            for (id, at) in observers
+                .chain(voters)
+                .chain([(BrokerId(quorum.leader.0), quorum.log_end)])
+            {
                 if let Some(metadata_lag) = best.get_mut(&id) {
                     let level = at == quorum.log_end || *metadata_lag == MetadataLag::CaughtUp;
-                    *metadata_lag = if level { MetadataLag::CaughtUp } else { MetadataLag::Lagging };
+                    *metadata_lag = if level {
+                        MetadataLag::CaughtUp
+                    } else {
+                        MetadataLag::Lagging
+                    };
                 }
             }
         }
@@ -545,9 +729,11 @@ impl ModelRunner {
     }
 }
 
-/// The lab sends each broker one request for all cells. If one partition does not answer, the others' answers are
-/// missing too.
-fn as_one_request(answers: Vec<(ProbeKey, Result<Answer, ReadError>)>) -> Vec<(ProbeKey, Result<Answer, ReadError>)> {
+/// The lab sends each broker one request for all cells. If one partition does not answer, the
+/// others' answers are missing too.
+fn as_one_request(
+    answers: Vec<(ProbeKey, Result<Answer, ReadError>)>,
+) -> Vec<(ProbeKey, Result<Answer, ReadError>)> {
     let held_back: BTreeSet<(BrokerId, Acks)> = answers
         .iter()
         .filter(|(_, answer)| *answer == Err(ReadError::TimedOut))
@@ -556,11 +742,16 @@ fn as_one_request(answers: Vec<(ProbeKey, Result<Answer, ReadError>)>) -> Vec<(P
             ProbeKey::Produce(_, broker, acks) => Some((*broker, *acks)),
         })
         .collect();
-    let held =
-        |what: &ProbeKey| matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)));
+    let held = |what: &ProbeKey| matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)));
     answers
         .into_iter()
-        .map(|(what, answer)| if held(&what) { (what, Err(ReadError::TimedOut)) } else { (what, answer) })
+        .map(|(what, answer)| {
+            if held(&what) {
+                (what, Err(ReadError::TimedOut))
+            } else {
+                (what, answer)
+            }
+        })
         .collect()
 }
 
@@ -570,17 +761,26 @@ enum ProbeKey {
     Produce(Action, BrokerId, Acks),
 }
 
-/// A closed connection is reported for the call that opened it. Here, each connection has only one call.
+/// A closed connection is reported for the call that opened it. Here, each connection has only one
+/// call.
 fn has_answer(delivery: &Delivery, call: CallId) -> bool {
     match delivery.event {
         ClientEvent::Opened => false,
-        ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => delivery.call == call,
+        ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => {
+            delivery.call == call
+        }
     }
 }
 
 fn listed(topology: &Topology) -> BTreeSet<BrokerId> {
-    let shown = |state: BrokerState| matches!(state, BrokerState::Active | BrokerState::ShuttingDown);
-    topology.brokers.iter().filter(|(_, known)| shown(known.state)).map(|(id, _)| *id).collect()
+    let shown =
+        |state: BrokerState| matches!(state, BrokerState::Active | BrokerState::ShuttingDown);
+    topology
+        .brokers
+        .iter()
+        .filter(|(_, known)| shown(known.state))
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 fn view(topology: &Topology, id: PartitionId) -> Result<ReportedPartition, ReadError> {
@@ -591,7 +791,12 @@ fn view(topology: &Topology, id: PartitionId) -> Result<ReportedPartition, ReadE
         leader: partition.leader,
         leader_epoch: partition.leader.map(|_| partition.leader_epoch.0),
         isr: partition.isr.clone(),
-        offline: partition.replicas.iter().copied().filter(|id| !listed.contains(id)).collect(),
+        offline: partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| !listed.contains(id))
+            .collect(),
     })
 }
 
@@ -600,17 +805,22 @@ fn produce_result(answer: Result<Answer, ReadError>) -> Result<(), ReadError> {
     if let Answer::Error(code) = answer {
         return Err(ReadError::Kafka(code.to_string()));
     }
-    assert!(matches!(answer, Answer::Produced { .. }), "produce: {answer:?}");
+    assert!(
+        matches!(answer, Answer::Produced { .. }),
+        "produce: {answer:?}"
+    );
     Ok(())
 }
 
 fn end(answer: &Result<Answer, ReadError>, id: PartitionId) -> Result<i64, ReadError> {
     match answer {
-        Ok(Answer::Offsets { log_ends: ends, .. }) => match ends.iter().find(|(of, _)| *of == id).map(|(_, end)| end) {
-            Some(Ok(end)) => Ok(i64::try_from(end.offset.0).unwrap()),
-            Some(Err(code)) => Err(ReadError::Kafka(code.to_string())),
-            None => Err(ReadError::TimedOut),
-        },
+        Ok(Answer::Offsets { log_ends: ends, .. }) => {
+            match ends.iter().find(|(of, _)| *of == id).map(|(_, end)| end) {
+                Some(Ok(end)) => Ok(i64::try_from(end.offset.0).unwrap()),
+                Some(Err(code)) => Err(ReadError::Kafka(code.to_string())),
+                None => Err(ReadError::TimedOut),
+            }
+        }
         Ok(Answer::Error(code)) => Err(ReadError::Kafka(code.to_string())),
         Ok(other) => panic!("log ends: {other:?}"),
         Err(error) => Err(error.clone()),
@@ -620,9 +830,11 @@ fn end(answer: &Result<Answer, ReadError>, id: PartitionId) -> Result<i64, ReadE
 fn answer_text(answer: Result<Answer, ReadError>) -> String {
     match answer {
         Ok(Answer::Error(code)) => code.to_string(),
-        Ok(Answer::Reply(Reply::PartitionResults(outcomes))) => {
-            outcomes.into_values().next().flatten().map_or_else(|| "ok".to_owned(), |code| code.to_string())
-        }
+        Ok(Answer::Reply(Reply::PartitionResults(outcomes))) => outcomes
+            .into_values()
+            .next()
+            .flatten()
+            .map_or_else(|| "ok".to_owned(), |code| code.to_string()),
         Ok(_) => "ok".to_owned(),
         Err(_) => "no answer".to_owned(),
     }

@@ -1,7 +1,7 @@
 //! Validates every message before raft-rs sees it, because raft-rs panics on invalid ones.
 //!
-//! The sender does not have to be a member: a node that lags may not know the current leader yet. The TLS connection
-//! decides which nodes may send messages.
+//! The sender does not have to be a member: a node that lags may not know the current leader yet.
+//! The TLS connection decides which nodes may send messages.
 
 use super::convert;
 use super::log::MemLog;
@@ -10,8 +10,8 @@ use super::start::SnapshotData;
 use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
-/// Higher indexes and terms are refused, because raft-rs adds to them without checking for overflow. At a million
-/// entries per second it takes 142 years to reach this limit.
+/// Higher indexes and terms are refused, because raft-rs adds to them without checking for
+/// overflow. At a million entries per second it takes 142 years to reach this limit.
 const NUMBER_MAX: u64 = 1 << 52;
 
 /// Limit for the number of entries in one message. raft-rs itself limits messages by size.
@@ -41,7 +41,10 @@ pub enum Rejected {
     CommitBeyondLog { commit: RaftIndex, last: RaftIndex },
     /// A follower acknowledges entries that this leader has not created.
     #[error("the follower acknowledges entries up to {acknowledged}, but this log ends at {last}")]
-    AcknowledgedBeyondLog { acknowledged: RaftIndex, last: RaftIndex },
+    AcknowledgedBeyondLog {
+        acknowledged: RaftIndex,
+        last: RaftIndex,
+    },
     #[error("the message asks this node to take over leadership, but its sender is not the leader")]
     NotFromLeader,
     #[error("the answer comes from a node that is not a member")]
@@ -51,12 +54,20 @@ pub enum Rejected {
 }
 
 /// Checks whether a message may be passed to raft-rs. Returns the first reason against it.
-pub(super) fn check(raft: &raft::Raft<MemLog>, from: NodeId, message: &RaftPeerMessage) -> Result<(), Rejected> {
+pub(super) fn check(
+    raft: &raft::Raft<MemLog>,
+    from: NodeId,
+    message: &RaftPeerMessage,
+) -> Result<(), Rejected> {
     if message.from != from.0 || from == NodeId(0) {
-        return Err(Rejected::Sender { named: NodeId(message.from) });
+        return Err(Rejected::Sender {
+            named: NodeId(message.from),
+        });
     }
     if message.to != raft.id || message.from == raft.id {
-        return Err(Rejected::Addressee { named: NodeId(message.to) });
+        return Err(Rejected::Addressee {
+            named: NodeId(message.to),
+        });
     }
     if message.term == 0 {
         return Err(Rejected::NoTerm);
@@ -76,7 +87,9 @@ pub(super) fn check(raft: &raft::Raft<MemLog>, from: NodeId, message: &RaftPeerM
         MessageKind::AppendResponse => check_acknowledgement(raft, message),
         MessageKind::Snapshot => check_snapshot(message),
         MessageKind::TimeoutNow => check_leader(raft, message),
-        MessageKind::RequestVote | MessageKind::RequestPreVote if message.log_term > message.term => {
+        MessageKind::RequestVote | MessageKind::RequestPreVote
+            if message.log_term > message.term =>
+        {
             Err(Rejected::Number)
         }
         MessageKind::RequestVote
@@ -88,9 +101,19 @@ pub(super) fn check(raft: &raft::Raft<MemLog>, from: NodeId, message: &RaftPeerM
 }
 
 fn check_numbers(message: &RaftPeerMessage) -> Result<(), Rejected> {
-    let numbers =
-        [message.term, message.log_term, message.index, message.commit, message.commit_term, message.reject_hint];
-    if numbers.iter().any(|number| *number > NUMBER_MAX) { Err(Rejected::Number) } else { Ok(()) }
+    let numbers = [
+        message.term,
+        message.log_term,
+        message.index,
+        message.commit,
+        message.commit_term,
+        message.reject_hint,
+    ];
+    if numbers.iter().any(|number| *number > NUMBER_MAX) {
+        Err(Rejected::Number)
+    } else {
+        Ok(())
+    }
 }
 
 /// raft-rs assumes that indexes are consecutive, and panics on a conflict below its commit index.
@@ -98,7 +121,8 @@ fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
     if message.entries.len() > ENTRIES_MAX || message.log_term > message.term {
         return Err(Rejected::Entries);
     }
-    // The log begins at index 1. raft-rs takes term 0 as a match for any index that its log does not have.
+    // The log begins at index 1. raft-rs takes term 0 as a match for any index that its log does
+    // not have.
     if message.index == 0 || message.log_term == 0 {
         return Err(Rejected::Entries);
     }
@@ -106,7 +130,11 @@ fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
     let mut term = message.log_term;
     for entry in &message.entries {
         index = index.saturating_add(1);
-        if entry.index != index || entry.term < term || message.term < entry.term || !is_valid_body(entry) {
+        if entry.index != index
+            || entry.term < term
+            || message.term < entry.term
+            || !is_valid_body(entry)
+        {
             return Err(Rejected::Entries);
         }
         term = entry.term;
@@ -122,32 +150,57 @@ fn is_valid_body(entry: &wire::LogEntry) -> bool {
     }
 }
 
-/// raft-rs panics on a heartbeat that commits entries beyond the log. It ignores heartbeats of earlier terms.
+/// raft-rs panics on a heartbeat that commits entries beyond the log. It ignores heartbeats of
+/// earlier terms.
 fn check_commit(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
     let last = raft.raft_log.last_index();
     if raft.term <= message.term && last < message.commit {
-        return Err(Rejected::CommitBeyondLog { commit: RaftIndex(message.commit), last: RaftIndex(last) });
+        return Err(Rejected::CommitBeyondLog {
+            commit: RaftIndex(message.commit),
+            last: RaftIndex(last),
+        });
     }
     Ok(())
 }
 
-fn check_acknowledgement(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
+fn check_acknowledgement(
+    raft: &raft::Raft<MemLog>,
+    message: &RaftPeerMessage,
+) -> Result<(), Rejected> {
     let last = raft.raft_log.last_index();
     let leads = raft.state == raft::StateRole::Leader && raft.term == message.term;
     if leads && last < message.index {
-        return Err(Rejected::AcknowledgedBeyondLog { acknowledged: RaftIndex(message.index), last: RaftIndex(last) });
+        return Err(Rejected::AcknowledgedBeyondLog {
+            acknowledged: RaftIndex(message.index),
+            last: RaftIndex(last),
+        });
     }
     Ok(())
 }
 
 fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
     let snapshot = message.snapshot.as_ref().ok_or(Rejected::Snapshot)?;
-    let SnapshotData { index, term, members, state: _ } = convert::snapshot_from_wire(snapshot.clone());
+    let SnapshotData {
+        index,
+        term,
+        members,
+        state: _,
+    } = convert::snapshot_from_wire(snapshot.clone());
     let ids_in_message = snapshot.members.as_ref().map_or(0, |wire| {
-        [&wire.voters, &wire.learners, &wire.voters_outgoing, &wire.learners_next].map(Vec::len).into_iter().sum()
+        [
+            &wire.voters,
+            &wire.learners,
+            &wire.voters_outgoing,
+            &wire.learners_next,
+        ]
+        .map(Vec::len)
+        .into_iter()
+        .sum()
     });
-    let distinct_ids =
-        members.voters.len() + members.learners.len() + members.voters_outgoing.len() + members.learners_next.len();
+    let distinct_ids = members.voters.len()
+        + members.learners.len()
+        + members.voters_outgoing.len()
+        + members.learners_next.len();
     let valid = RaftIndex(0) < index
         && index <= RaftIndex(NUMBER_MAX)
         && Term(0) < term
@@ -155,9 +208,17 @@ fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
         // The conversion into sets would hide a node that is named twice.
         && ids_in_message == distinct_ids
         && members.check().is_ok();
-    if valid { Ok(()) } else { Err(Rejected::Snapshot) }
+    if valid {
+        Ok(())
+    } else {
+        Err(Rejected::Snapshot)
+    }
 }
 
 fn check_leader(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
-    if message.term == raft.term && message.from == raft.leader_id { Ok(()) } else { Err(Rejected::NotFromLeader) }
+    if message.term == raft.term && message.from == raft.leader_id {
+        Ok(())
+    } else {
+        Err(Rejected::NotFromLeader)
+    }
 }

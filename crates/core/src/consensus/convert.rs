@@ -14,18 +14,29 @@ const MESSAGE_KINDS: [(MessageKind, MessageType); 10] = [
     (MessageKind::Append, MessageType::MsgAppend),
     (MessageKind::AppendResponse, MessageType::MsgAppendResponse),
     (MessageKind::RequestVote, MessageType::MsgRequestVote),
-    (MessageKind::RequestVoteResponse, MessageType::MsgRequestVoteResponse),
+    (
+        MessageKind::RequestVoteResponse,
+        MessageType::MsgRequestVoteResponse,
+    ),
     (MessageKind::Snapshot, MessageType::MsgSnapshot),
     (MessageKind::Heartbeat, MessageType::MsgHeartbeat),
-    (MessageKind::HeartbeatResponse, MessageType::MsgHeartbeatResponse),
+    (
+        MessageKind::HeartbeatResponse,
+        MessageType::MsgHeartbeatResponse,
+    ),
     (MessageKind::TimeoutNow, MessageType::MsgTimeoutNow),
     (MessageKind::RequestPreVote, MessageType::MsgRequestPreVote),
-    (MessageKind::RequestPreVoteResponse, MessageType::MsgRequestPreVoteResponse),
+    (
+        MessageKind::RequestPreVoteResponse,
+        MessageType::MsgRequestPreVoteResponse,
+    ),
 ];
 
 /// Converts a validated message for raft-rs. Returns `None` if its kind is unspecified.
 pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Message> {
-    let (_, kind) = MESSAGE_KINDS.into_iter().find(|(kind, _)| *kind == message.kind())?;
+    let (_, kind) = MESSAGE_KINDS
+        .into_iter()
+        .find(|(kind, _)| *kind == message.kind())?;
     let mut converted = eraftpb::Message::default();
     converted.set_msg_type(kind);
     converted.to = message.to;
@@ -40,7 +51,11 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
     if message.transfer {
         converted.context = Bytes::from_static(raft::CAMPAIGN_TRANSFER);
     }
-    let entries: Option<Vec<_>> = message.entries.into_iter().map(wire_entry_to_raft).collect();
+    let entries: Option<Vec<_>> = message
+        .entries
+        .into_iter()
+        .map(wire_entry_to_raft)
+        .collect();
     converted.set_entries(entries?.into());
     if let Some(snapshot) = message.snapshot {
         converted.set_snapshot(snapshot_to_raft(&snapshot_from_wire(snapshot)));
@@ -50,9 +65,11 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
 
 /// Converts a message from raft-rs. Returns `None` for kinds that never leave a node.
 pub(super) fn message_from_raft(message: eraftpb::Message) -> Option<RaftPeerMessage> {
-    let (kind, _) = MESSAGE_KINDS.into_iter().find(|(_, kind)| *kind == message.get_msg_type())?;
-    let snapshot =
-        (kind == MessageKind::Snapshot).then(|| snapshot_to_wire(snapshot_from_raft(message.get_snapshot())));
+    let (kind, _) = MESSAGE_KINDS
+        .into_iter()
+        .find(|(_, kind)| *kind == message.get_msg_type())?;
+    let snapshot = (kind == MessageKind::Snapshot)
+        .then(|| snapshot_to_wire(snapshot_from_raft(message.get_snapshot())));
     Some(RaftPeerMessage {
         kind: i32::from(kind),
         to: message.to,
@@ -66,13 +83,22 @@ pub(super) fn message_from_raft(message: eraftpb::Message) -> Option<RaftPeerMes
         reject: message.reject,
         reject_hint: message.reject_hint,
         transfer: message.context.as_ref() == raft::CAMPAIGN_TRANSFER,
-        entries: message.get_entries().iter().map(|entry| entry_to_wire(entry_from_raft(entry))).collect(),
+        entries: message
+            .get_entries()
+            .iter()
+            .map(|entry| entry_to_wire(entry_from_raft(entry)))
+            .collect(),
     })
 }
 
 fn wire_entry_to_raft(entry: wire::LogEntry) -> Option<eraftpb::Entry> {
     let kind = entry.kind();
-    entry_to_raft(LogEntry { index: RaftIndex(entry.index), term: Term(entry.term), kind, bytes: entry.data })
+    entry_to_raft(LogEntry {
+        index: RaftIndex(entry.index),
+        term: Term(entry.term),
+        kind,
+        bytes: entry.data,
+    })
 }
 
 /// Returns `None` if the entry's kind is unspecified.
@@ -96,11 +122,21 @@ pub(super) fn entry_from_raft(entry: &eraftpb::Entry) -> LogEntry {
         eraftpb::EntryType::EntryConfChangeV2 => EntryKind::Members,
         eraftpb::EntryType::EntryConfChange => EntryKind::Unspecified,
     };
-    LogEntry { index: RaftIndex(entry.index), term: Term(entry.term), kind, bytes: entry.data.clone() }
+    LogEntry {
+        index: RaftIndex(entry.index),
+        term: Term(entry.term),
+        kind,
+        bytes: entry.data.clone(),
+    }
 }
 
 fn entry_to_wire(entry: LogEntry) -> wire::LogEntry {
-    wire::LogEntry { kind: i32::from(entry.kind), term: entry.term.0, index: entry.index.0, data: entry.bytes }
+    wire::LogEntry {
+        kind: i32::from(entry.kind),
+        term: entry.term.0,
+        index: entry.index.0,
+        data: entry.bytes,
+    }
 }
 
 /// Converts a node ID from raft-rs, which uses 0 for "none".
@@ -109,7 +145,11 @@ pub(super) fn node_from_raft(id: u64) -> Option<NodeId> {
 }
 
 pub(super) fn hard_state_from_raft(state: &eraftpb::HardState) -> HardState {
-    HardState { term: Term(state.term), vote: node_from_raft(state.vote), commit: RaftIndex(state.commit) }
+    HardState {
+        term: Term(state.term),
+        vote: node_from_raft(state.vote),
+        commit: RaftIndex(state.commit),
+    }
 }
 
 pub(super) fn hard_state_to_raft(state: &HardState) -> eraftpb::HardState {
@@ -122,7 +162,9 @@ pub(super) fn hard_state_to_raft(state: &HardState) -> eraftpb::HardState {
 }
 
 pub(super) fn members_to_raft(members: &Members) -> eraftpb::ConfState {
-    let ids = |set: &std::collections::BTreeSet<NodeId>| set.iter().map(|node| node.0).collect::<Vec<_>>();
+    let ids = |set: &std::collections::BTreeSet<NodeId>| {
+        set.iter().map(|node| node.0).collect::<Vec<_>>()
+    };
     let mut converted = eraftpb::ConfState::default();
     converted.set_voters(ids(&members.voters));
     converted.set_learners(ids(&members.learners));
@@ -178,7 +220,11 @@ pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
     SnapshotData {
         index: RaftIndex(snapshot.index),
         term: Term(snapshot.term),
-        members: snapshot.members.as_ref().map(members_from_wire).unwrap_or_default(),
+        members: snapshot
+            .members
+            .as_ref()
+            .map(members_from_wire)
+            .unwrap_or_default(),
         state: snapshot.state,
     }
 }

@@ -1,10 +1,11 @@
 //! Election timeouts that are drawn from the peer's own seed, so that simulations can be repeated.
 //!
-//! The timer draws a new timeout only when an election starts or when the term, the role or the leader changes. Drawing
-//! at every tick would favour short timeouts, and more elections would end without a winner.
+//! The timer draws a new timeout only when an election starts or when the term, the role or the
+//! leader changes. Drawing at every tick would favour short timeouts, and more elections would end
+//! without a winner.
 //!
-//! After such an election, a candidate tries again sooner than raft-rs would. The first timeout is long so that the
-//! intents of the old leader can expire; this has already happened by then.
+//! After such an election, a candidate tries again sooner than raft-rs would. The first timeout is
+//! long so that the intents of the old leader can expire; this has already happened by then.
 
 use std::ops::Range;
 
@@ -24,13 +25,21 @@ pub(super) struct ElectionTimer {
 impl ElectionTimer {
     /// Creates a timer that draws from `ticks_min` (included) to `ticks_max` (excluded).
     pub(super) fn new(seed: u64, ticks_min: usize, ticks_max: usize) -> Self {
-        Self { rng_state: seed, ticks_min, ticks_max, timeout_ticks: ticks_min, drawn_in: None, vote_timeout_ticks: 0 }
+        Self {
+            rng_state: seed,
+            ticks_min,
+            ticks_max,
+            timeout_ticks: ticks_min,
+            drawn_in: None,
+            vote_timeout_ticks: 0,
+        }
     }
 
-    /// Returns whether this node has waited long enough for votes and should ask again. Call this once per tick.
-    /// raft-rs counts the ticks since the election started.
+    /// Returns whether this node has waited long enough for votes and should ask again. Call this
+    /// once per tick. raft-rs counts the ticks since the election started.
     pub(super) fn vote_timed_out<T: Storage>(&mut self, raft: &Raft<T>) -> bool {
-        let is_candidate = matches!(raft.state, StateRole::PreCandidate | StateRole::Candidate) && raft.promotable();
+        let is_candidate = matches!(raft.state, StateRole::PreCandidate | StateRole::Candidate)
+            && raft.promotable();
         if is_candidate && raft.election_elapsed == 1 {
             self.vote_timeout_ticks = self.draw_from(self.ticks_min / 5..self.ticks_min / 5 * 4);
         }
@@ -42,7 +51,8 @@ impl ElectionTimer {
         self.drawn_in = None;
     }
 
-    /// Replaces the timeout that raft-rs has drawn. Call this after every change of the state of raft-rs.
+    /// Replaces the timeout that raft-rs has drawn. Call this after every change of the state of
+    /// raft-rs.
     pub(super) fn apply<T: Storage>(&mut self, raft: &mut Raft<T>) {
         let current = (raft.term, raft.soft_state());
         if self.drawn_in.as_ref() != Some(&current) {
@@ -52,7 +62,8 @@ impl ElectionTimer {
         raft.set_randomized_election_timeout(self.timeout_ticks);
     }
 
-    /// The setter of raft-rs panics if the range is empty. `PeerOptions::check` makes sure that it is not.
+    /// The setter of raft-rs panics if the range is empty. `PeerOptions::check` makes sure that it
+    /// is not.
     fn draw(&mut self) -> usize {
         self.draw_from(self.ticks_min..self.ticks_max)
     }
@@ -63,7 +74,8 @@ impl ElectionTimer {
         ticks.start.saturating_add(offset)
     }
 
-    /// SplitMix64 (Steele, Lea, Flood 2014). It is good enough to give three nodes different timeouts.
+    /// SplitMix64 (Steele, Lea, Flood 2014). It is good enough to give three nodes different
+    /// timeouts.
     fn next(&mut self) -> u64 {
         self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.rng_state;

@@ -15,7 +15,8 @@ pub enum Input {
     Tick,
     /// A message from another node. The connection has authenticated its sender.
     Message {
-        /// The node at the other end of the connection. A message that names another sender is refused.
+        /// The node at the other end of the connection. A message that names another sender is
+        /// refused.
         from: NodeId,
         message: Box<RaftPeerMessage>,
     },
@@ -25,8 +26,9 @@ pub enum Input {
     Persisted(PersistToken),
     /// The encoded state after applying everything up to `index`.
     SnapshotTaken {
-        /// The index from [`Output::NeedSnapshot`], not that of the last record. Otherwise the snapshot could lack a
-        /// member that was added after this record, and that member could never receive it.
+        /// The index from [`Output::NeedSnapshot`], not that of the last record. Otherwise the
+        /// snapshot could lack a member that was added after this record, and that member could
+        /// never receive it.
         index: RaftIndex,
         state: Bytes,
     },
@@ -42,7 +44,8 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftProposal {
-    /// Identifies the proposal in outputs. Unique on this node until the proposal is committed or dropped.
+    /// Identifies the proposal in outputs. Unique on this node until the proposal is committed or
+    /// dropped.
     pub token: u64,
     /// Must not be empty.
     pub bytes: Bytes,
@@ -53,7 +56,10 @@ impl RaftProposal {
     pub fn batch(entries: Vec<Vec<u8>>, last_token: &mut u64) -> Vec<Self> {
         let proposal = |entry| {
             *last_token = last_token.wrapping_add(1);
-            Self { token: *last_token, bytes: Bytes::from(entry) }
+            Self {
+                token: *last_token,
+                bytes: Bytes::from(entry),
+            }
         };
         entries.into_iter().map(proposal).collect()
     }
@@ -66,27 +72,36 @@ pub struct PersistToken(pub u64);
 /// An action for the caller. Carry out outputs in the given order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Send a message. It may be lost; report that with [`Input::PeerUnreachable`] if you notice it.
-    Send { to: NodeId, message: RaftPeerMessage },
-    /// Write this to the disk in one transaction, then pass [`Input::Persisted`]. Only one write is pending at a time,
-    /// and the peer queues other inputs until it has finished.
+    /// Send a message. It may be lost; report that with [`Input::PeerUnreachable`] if you notice
+    /// it.
+    Send {
+        to: NodeId,
+        message: RaftPeerMessage,
+    },
+    /// Write this to the disk in one transaction, then pass [`Input::Persisted`]. Only one write is
+    /// pending at a time, and the peer queues other inputs until it has finished.
     Persist(Persist),
     /// Apply these committed records in order.
     Committed(CommittedEntries),
-    /// The leader has appended the proposal to its own log; it is not committed yet. If the committed entry at `index`
-    /// has another term, the proposal was replaced.
-    Proposed { token: u64, index: RaftIndex, term: Term },
+    /// The leader has appended the proposal to its own log; it is not committed yet. If the
+    /// committed entry at `index` has another term, the proposal was replaced.
+    Proposed {
+        token: u64,
+        index: RaftIndex,
+        term: Term,
+    },
     /// The proposal will not be committed, or its outcome is unknown. `why` tells which.
     Dropped { token: u64, why: DropReason },
-    /// The Raft role has changed. When a node loses leadership, this is the first output of the step. When it becomes
-    /// leader, this comes after all records that it must apply first.
+    /// The Raft role has changed. When a node loses leadership, this is the first output of the
+    /// step. When it becomes leader, this comes after all records that it must apply first.
     LeadershipChanged(Leadership),
     /// Replace the whole state. `state` is empty in a new trio.
     InstallSnapshot { index: RaftIndex, state: Bytes },
-    /// The log has grown, or a new member needs a snapshot. Pass [`Input::SnapshotTaken`] with the state as it is after
-    /// all earlier outputs.
+    /// The log has grown, or a new member needs a snapshot. Pass [`Input::SnapshotTaken`] with the
+    /// state as it is after all earlier outputs.
     NeedSnapshot { applied: RaftIndex },
-    /// The state is too large to be sent in one message, so the log cannot be compacted any more. An operator must act.
+    /// The state is too large to be sent in one message, so the log cannot be compacted any more.
+    /// An operator must act.
     SnapshotTooLarge { bytes: usize, bytes_max: usize },
     /// The members have changed. Open connections to new ones and close the others.
     MembersChanged(Members),
@@ -104,7 +119,8 @@ pub struct Persist {
     /// New entries. They replace all stored entries from the index of the first one on.
     pub entries: Vec<LogEntry>,
     pub snapshot: Option<SnapshotWrite>,
-    /// Entries up to and including this one may be deleted. The store must remember the position of the last one.
+    /// Entries up to and including this one may be deleted. The store must remember the position of
+    /// the last one.
     pub compact_up_to: Option<RaftIndex>,
     /// False if a crash may lose the write without harm, as with a commit index alone.
     pub must_sync: bool,
@@ -147,7 +163,8 @@ pub struct LogEntry {
 /// Committed records, and how far the log is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedEntries {
-    /// In log order. Their indexes have gaps, because member changes and the first entry of each leader are left out.
+    /// In log order. Their indexes have gaps, because member changes and the first entry of each
+    /// leader are left out.
     pub records: Vec<LogEntry>,
     /// The last committed index.
     pub up_to: RaftIndex,
@@ -191,12 +208,18 @@ impl Leadership {
     pub fn to_node_role(self, me: NodeId) -> trio::NodeRole {
         match (self.role, self.leader) {
             (RaftRole::Leading, _) => trio::NodeRole::Leader(self.term),
-            // An elected node may still lack entries that earlier leaders have committed, so it does not lead yet.
+            // An elected node may still lack entries that earlier leaders have committed, so it
+            // does not lead yet.
             (RaftRole::Elected | RaftRole::Candidate, _) | (RaftRole::Follower, None) => {
                 trio::NodeRole::Leaderless(self.term)
             }
-            (RaftRole::Follower, Some(leader)) if leader == me => trio::NodeRole::Leaderless(self.term),
-            (RaftRole::Follower, Some(leader)) => trio::NodeRole::Follower { leader, term: self.term },
+            (RaftRole::Follower, Some(leader)) if leader == me => {
+                trio::NodeRole::Leaderless(self.term)
+            }
+            (RaftRole::Follower, Some(leader)) => trio::NodeRole::Follower {
+                leader,
+                term: self.term,
+            },
         }
     }
 }
@@ -209,8 +232,8 @@ pub enum RaftRole {
     Follower,
     /// Asks for votes.
     Candidate,
-    /// Won the election, but has not yet applied an entry of its own term. It may lack entries that earlier leaders
-    /// have committed.
+    /// Won the election, but has not yet applied an entry of its own term. It may lack entries that
+    /// earlier leaders have committed.
     Elected,
     /// Leads, and has applied everything that earlier leaders have committed.
     Leading,
@@ -221,8 +244,11 @@ pub enum RaftRole {
 pub enum PeerFault {
     /// This node has acknowledged entries that its disk no longer has.
     #[error(
-        "this node acknowledged Raft log entries up to {acknowledged} but has only {held}, so its disk lost data: \
-         move the data directory away and run `tanist node rejoin`"
+        "this node acknowledged Raft log entries up to {acknowledged} but has only {held}, so \
+         its disk lost data: move the data directory away and run `tanist node rejoin`"
     )]
-    LostAcknowledged { acknowledged: RaftIndex, held: RaftIndex },
+    LostAcknowledged {
+        acknowledged: RaftIndex,
+        held: RaftIndex,
+    },
 }

@@ -1,4 +1,5 @@
-//! The Raft log in memory, as raft-rs reads it: a snapshot and all entries since the log was last compacted.
+//! The Raft log in memory, as raft-rs reads it: a snapshot and all entries since the log was last
+//! compacted.
 //!
 //! The entries may not be on the disk yet. [`super::Peer`] tells raft-rs which ones are.
 
@@ -21,7 +22,8 @@ pub struct MemLog {
     snapshot: SnapshotData,
     compacted_to: LogPosition,
     entries: VecDeque<Entry>,
-    /// Set if a node needs a newer snapshot. A `Cell`, because raft-rs only lends the log immutably.
+    /// Set if a node needs a newer snapshot. A `Cell`, because raft-rs only lends the log
+    /// immutably.
     newer_snapshot_wanted: Cell<bool>,
 }
 
@@ -32,7 +34,13 @@ impl MemLog {
         compacted_to: LogPosition,
         entries: VecDeque<Entry>,
     ) -> Self {
-        Self { hard_state, snapshot, compacted_to, entries, newer_snapshot_wanted: Cell::new(false) }
+        Self {
+            hard_state,
+            snapshot,
+            compacted_to,
+            entries,
+            newer_snapshot_wanted: Cell::new(false),
+        }
     }
 
     pub(super) fn newest_snapshot(&self) -> &SnapshotData {
@@ -46,32 +54,45 @@ impl MemLog {
 
     /// Returns the index of the newest entry, or of the compaction point if there are no entries.
     pub(super) fn newest_index(&self) -> u64 {
-        self.compacted_to.index.0.saturating_add(u64::try_from(self.entries.len()).unwrap_or(u64::MAX))
+        self.compacted_to
+            .index
+            .0
+            .saturating_add(u64::try_from(self.entries.len()).unwrap_or(u64::MAX))
     }
 
     pub(super) fn set_hard_state(&mut self, state: HardState) {
         self.hard_state = state;
     }
 
-    /// Appends entries and replaces those at the same or a higher index. raft-rs passes entries without gaps.
+    /// Appends entries and replaces those at the same or a higher index. raft-rs passes entries
+    /// without gaps.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        let kept = first.index.minus(self.compacted_to.index.0.saturating_add(1));
-        self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+        let kept = first
+            .index
+            .minus(self.compacted_to.index.0.saturating_add(1));
+        self.entries
+            .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
         self.entries.extend(entries.iter().cloned());
     }
 
     pub(super) fn install(&mut self, snapshot: SnapshotData) {
-        self.compacted_to = LogPosition { index: snapshot.index, term: snapshot.term };
+        self.compacted_to = LogPosition {
+            index: snapshot.index,
+            term: snapshot.term,
+        };
         self.hard_state.commit = self.hard_state.commit.max(snapshot.index);
         self.entries.clear();
         self.snapshot = snapshot;
     }
 
-    /// Stores a snapshot that this node has created. Keeps older entries up to a total size of `bytes_max`.
+    /// Stores a snapshot that this node has created. Keeps older entries up to a total size of
+    /// `bytes_max`.
     pub(super) fn set_snapshot(&mut self, snapshot: SnapshotData, bytes_max: u64) {
         let covered = snapshot.index.0.minus(self.compacted_to.index.0);
-        let covered = usize::try_from(covered).unwrap_or(usize::MAX).min(self.entries.len());
+        let covered = usize::try_from(covered)
+            .unwrap_or(usize::MAX)
+            .min(self.entries.len());
         let mut kept_bytes = 0_u64;
         let mut kept = 0_usize;
         for entry in self.entries.range(..covered).rev() {
@@ -82,7 +103,10 @@ impl MemLog {
             kept = kept.saturating_add(1);
         }
         for removed in self.entries.drain(..covered.minus(kept)) {
-            self.compacted_to = LogPosition { index: RaftIndex(removed.index), term: Term(removed.term) };
+            self.compacted_to = LogPosition {
+                index: RaftIndex(removed.index),
+                term: Term(removed.term),
+            };
         }
         self.snapshot = snapshot;
     }
@@ -96,7 +120,9 @@ impl MemLog {
     }
 
     fn entry(&self, index: u64) -> Option<&Entry> {
-        let offset = index.checked_sub(self.compacted_to.index.0)?.checked_sub(1)?;
+        let offset = index
+            .checked_sub(self.compacted_to.index.0)?
+            .checked_sub(1)?;
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
@@ -108,14 +134,19 @@ impl MemLog {
 /// Returns the memory that an entry needs, with an estimate of what raft-rs adds to its data.
 pub(super) fn size_of_entry(entry: &Entry) -> u64 {
     const OVERHEAD_BYTES: u64 = 128;
-    u64::try_from(entry.data.len()).unwrap_or(u64::MAX).saturating_add(OVERHEAD_BYTES)
+    u64::try_from(entry.data.len())
+        .unwrap_or(u64::MAX)
+        .saturating_add(OVERHEAD_BYTES)
 }
 
 impl Storage for MemLog {
     fn initial_state(&self) -> raft::Result<RaftState> {
         // raft-rs starts at the snapshot and applies all later member changes again.
         let members = convert::members_to_raft(&self.snapshot.members);
-        Ok(RaftState::new(convert::hard_state_to_raft(&self.hard_state), members))
+        Ok(RaftState::new(
+            convert::hard_state_to_raft(&self.hard_state),
+            members,
+        ))
     }
 
     fn entries(
@@ -132,7 +163,11 @@ impl Storage for MemLog {
             return Err(StorageError::Unavailable.into());
         }
         let offset = |index: u64| usize::try_from(index.minus(self.first())).unwrap_or(usize::MAX);
-        let mut entries: Vec<Entry> = self.entries.range(offset(low)..offset(high)).cloned().collect();
+        let mut entries: Vec<Entry> = self
+            .entries
+            .range(offset(low)..offset(high))
+            .cloned()
+            .collect();
         raft::util::limit_size(&mut entries, max_size.into());
         Ok(entries)
     }
@@ -155,8 +190,12 @@ impl Storage for MemLog {
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let newest = &self.snapshot;
-        // A node refuses a snapshot that does not list it, and the newest one may be older than a new learner.
-        if newest.index.0 == 0 || newest.index.0 < request_index || !newest.members.all().contains(&NodeId(to)) {
+        // A node refuses a snapshot that does not list it, and the newest one may be older than a
+        // new learner.
+        if newest.index.0 == 0
+            || newest.index.0 < request_index
+            || !newest.members.all().contains(&NodeId(to))
+        {
             self.newer_snapshot_wanted.set(true);
             // raft-rs asks again after this error. It would panic on others.
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
@@ -171,17 +210,35 @@ mod tests {
     use crate::consensus::members::Members;
 
     fn entry(index: u64, term: u64) -> Entry {
-        Entry { index, term, data: bytes::Bytes::from(vec![0; 72]), ..Entry::default() }
+        Entry {
+            index,
+            term,
+            data: bytes::Bytes::from(vec![0; 72]),
+            ..Entry::default()
+        }
     }
 
     fn snapshot(index: u64, term: u64) -> SnapshotData {
         let members = Members::voters([NodeId(1), NodeId(2)]);
-        SnapshotData { index: RaftIndex(index), term: Term(term), members, state: bytes::Bytes::new() }
+        SnapshotData {
+            index: RaftIndex(index),
+            term: Term(term),
+            members,
+            state: bytes::Bytes::new(),
+        }
     }
 
     fn log() -> MemLog {
-        let compacted_to = LogPosition { index: RaftIndex(1), term: Term(1) };
-        MemLog::new(HardState::default(), snapshot(1, 1), compacted_to, (2..=11).map(|index| entry(index, 1)).collect())
+        let compacted_to = LogPosition {
+            index: RaftIndex(1),
+            term: Term(1),
+        };
+        MemLog::new(
+            HardState::default(),
+            snapshot(1, 1),
+            compacted_to,
+            (2..=11).map(|index| entry(index, 1)).collect(),
+        )
     }
 
     fn read(log: &MemLog, low: u64, high: u64) -> raft::Result<Vec<u64>> {
@@ -228,15 +285,30 @@ mod tests {
         log.install(snapshot(30, 4));
         assert_eq!((log.first_index(), log.last_index()), (Ok(31), Ok(30)));
         assert_eq!(log.term(30), Ok(4));
-        assert_eq!(log.snapshot(30, 2).expect("a snapshot").get_metadata().index, 30);
-        assert_eq!(log.snapshot(31, 2), Err(StorageError::SnapshotTemporarilyUnavailable.into()));
+        assert_eq!(
+            log.snapshot(30, 2)
+                .expect("a snapshot")
+                .get_metadata()
+                .index,
+            30
+        );
+        assert_eq!(
+            log.snapshot(31, 2),
+            Err(StorageError::SnapshotTemporarilyUnavailable.into())
+        );
     }
 
     #[test]
     fn snapshot_is_not_sent_to_a_node_that_it_does_not_list() {
         let log = log();
         assert!(log.snapshot(0, 2).is_ok() && !log.take_newer_snapshot_wanted());
-        assert_eq!(log.snapshot(0, 4), Err(StorageError::SnapshotTemporarilyUnavailable.into()));
-        assert!(log.take_newer_snapshot_wanted() && !log.take_newer_snapshot_wanted(), "reading it resets it");
+        assert_eq!(
+            log.snapshot(0, 4),
+            Err(StorageError::SnapshotTemporarilyUnavailable.into())
+        );
+        assert!(
+            log.take_newer_snapshot_wanted() && !log.take_newer_snapshot_wanted(),
+            "reading it resets it"
+        );
     }
 }

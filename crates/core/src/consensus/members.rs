@@ -1,7 +1,7 @@
 //! The members of the trio and the rules for changing them.
 //!
-//! The voters of a new trio are fixed. The only later change replaces a node that has lost its disk: it returns under a
-//! new ID, first as a learner, then as a voter in place of the old ID.
+//! The voters of a new trio are fixed. The only later change replaces a node that has lost its
+//! disk: it returns under a new ID, first as a learner, then as a voter in place of the old ID.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ use tanist_model::ids::NodeId;
 /// Longer member lists are refused. The trio needs at most four voters and two learners.
 pub const MEMBERS_MAX: usize = 16;
 
-/// A learner may lack at most this many entries when it becomes a voter. One append message carries about as many.
+/// A learner may lack at most this many entries when it becomes a voter. One append message carries
+/// about as many.
 const LEARNER_LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// The members of the trio. A change in progress adds the last three fields.
@@ -39,11 +40,19 @@ pub struct Members {
 
 impl Members {
     pub fn voters(voters: impl IntoIterator<Item = NodeId>) -> Self {
-        Self { voters: voters.into_iter().collect(), ..Self::default() }
+        Self {
+            voters: voters.into_iter().collect(),
+            ..Self::default()
+        }
     }
 
     pub fn all(&self) -> BTreeSet<NodeId> {
-        let groups = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
+        let groups = [
+            &self.voters,
+            &self.learners,
+            &self.voters_outgoing,
+            &self.learners_next,
+        ];
         groups.into_iter().flatten().copied().collect()
     }
 
@@ -63,7 +72,9 @@ impl Members {
         if self.learners.iter().any(voting) {
             return Err("a learner is also a voter");
         }
-        if !self.learners_next.is_subset(&self.voters_outgoing) || !self.learners_next.is_disjoint(&self.voters) {
+        if !self.learners_next.is_subset(&self.voters_outgoing)
+            || !self.learners_next.is_disjoint(&self.voters)
+        {
             return Err("a future learner is not an outgoing voter");
         }
         if self.voters_outgoing.is_empty() && self.auto_leave {
@@ -77,17 +88,20 @@ impl Members {
 pub enum MemberChange {
     /// Add a new node as a learner.
     AddLearner(NodeId),
-    /// Make a learner a voter and remove the voter that it replaces, in one step. The learner must have caught up.
+    /// Make a learner a voter and remove the voter that it replaces, in one step. The learner must
+    /// have caught up.
     Replace { learner: NodeId, replaced: NodeId },
     /// Remove a learner, or a voter without replacing it.
     Remove(NodeId),
 }
 
-/// Returns the next change that brings the members closer to the configured ones, or `None` if there is nothing to do.
+/// Returns the next change that brings the members closer to the configured ones, or `None` if
+/// there is nothing to do.
 ///
-/// A new node can only take the place of a voter that is no longer configured, and no voter is removed without such a
-/// replacement. A mistake in the configuration therefore never costs a vote. The leader calls this regularly and can
-/// ignore a refused change, because the next call returns it again.
+/// A new node can only take the place of a voter that is no longer configured, and no voter is
+/// removed without such a replacement. A mistake in the configuration therefore never costs a vote.
+/// The leader calls this regularly and can ignore a refused change, because the next call returns
+/// it again.
 pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<MemberChange> {
     if !present.voters_outgoing.is_empty() {
         return None;
@@ -97,20 +111,32 @@ pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<Membe
     }
     let replaced = *present.voters.difference(wanted).next()?;
     if let Some(learner) = present.learners.first() {
-        return Some(MemberChange::Replace { learner: *learner, replaced });
+        return Some(MemberChange::Replace {
+            learner: *learner,
+            replaced,
+        });
     }
-    wanted.difference(&present.voters).next().map(|new| MemberChange::AddLearner(*new))
+    wanted
+        .difference(&present.voters)
+        .next()
+        .map(|new| MemberChange::AddLearner(*new))
 }
 
 /// Encodes a change as the body of a log entry, if the leader can make this change now.
-pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Result<Vec<u8>, DropReason> {
+pub(super) fn plan_change(
+    raft: &raft::Raft<MemLog>,
+    change: MemberChange,
+) -> Result<Vec<u8>, DropReason> {
     let members = convert::members_from_raft(&raft.prs().conf().to_conf_state());
     if raft.has_pending_conf() || !members.voters_outgoing.is_empty() {
         return Err(DropReason::ChangePending);
     }
     let singles = match change {
         MemberChange::AddLearner(node) => {
-            if node == NodeId(0) || members.all().contains(&node) || members.all().len() >= MEMBERS_MAX {
+            if node == NodeId(0)
+                || members.all().contains(&node)
+                || members.all().len() >= MEMBERS_MAX
+            {
                 return Err(DropReason::ImpossibleChange);
             }
             vec![(SingleKind::AddLearner, node)]
@@ -120,12 +146,20 @@ pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Re
             if !members.learners.contains(&learner) || !members.voters.contains(&replaced) {
                 return Err(DropReason::ImpossibleChange);
             }
-            let matched = raft.prs().get(learner.0).map_or(0, |progress| progress.matched);
+            let matched = raft
+                .prs()
+                .get(learner.0)
+                .map_or(0, |progress| progress.matched);
             // 0 means that the learner has not received its first snapshot yet.
-            if matched == 0 || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index() {
+            if matched == 0
+                || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index()
+            {
                 return Err(DropReason::LearnerBehind);
             }
-            vec![(SingleKind::AddVoter, learner), (SingleKind::Remove, replaced)]
+            vec![
+                (SingleKind::AddVoter, learner),
+                (SingleKind::Remove, replaced),
+            ]
         }
         MemberChange::Remove(node) => {
             refuse_self(raft, node)?;
@@ -141,12 +175,26 @@ pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Re
 
 /// raft-rs panics if a leader has removed itself and then writes its next entry.
 fn refuse_self(raft: &raft::Raft<MemLog>, node: NodeId) -> Result<(), DropReason> {
-    if node.0 == raft.id { Err(DropReason::WouldRemoveLeader) } else { Ok(()) }
+    if node.0 == raft.id {
+        Err(DropReason::WouldRemoveLeader)
+    } else {
+        Ok(())
+    }
 }
 
 fn encode(singles: &[(SingleKind, NodeId)]) -> Vec<u8> {
-    let changes = singles.iter().map(|(kind, node)| Single { kind: i32::from(*kind), node_id: node.0 }).collect();
-    MemberChanges { transition: i32::from(Transition::Auto), changes }.encode_to_vec()
+    let changes = singles
+        .iter()
+        .map(|(kind, node)| Single {
+            kind: i32::from(*kind),
+            node_id: node.0,
+        })
+        .collect();
+    MemberChanges {
+        transition: i32::from(Transition::Auto),
+        changes,
+    }
+    .encode_to_vec()
 }
 
 /// Decodes the body of a log entry of kind `Members`. Returns `None` if it is invalid.
@@ -165,7 +213,10 @@ pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
         if change.node_id == 0 {
             return None;
         }
-        let mut single = eraftpb::ConfChangeSingle { node_id: change.node_id, ..eraftpb::ConfChangeSingle::default() };
+        let mut single = eraftpb::ConfChangeSingle {
+            node_id: change.node_id,
+            ..eraftpb::ConfChangeSingle::default()
+        };
         single.set_change_type(match SingleKind::try_from(change.kind).ok()? {
             SingleKind::AddVoter => eraftpb::ConfChangeType::AddNode,
             SingleKind::Remove => eraftpb::ConfChangeType::RemoveNode,
@@ -189,15 +240,47 @@ mod tests {
         let trio = Members::voters([NodeId(1), NodeId(2), NodeId(3)]);
         assert_eq!(trio.check(), Ok(()));
         let voters_outgoing = set(&[1, 2, 3]);
-        let replacing = Members { voters: set(&[1, 2, 4]), voters_outgoing, auto_leave: true, ..Members::default() };
+        let replacing = Members {
+            voters: set(&[1, 2, 4]),
+            voters_outgoing,
+            auto_leave: true,
+            ..Members::default()
+        };
         assert_eq!(replacing.check(), Ok(()));
         for (members, error) in [
             (Members::default(), "there are no voters"),
-            (Members { learners: set(&[2]), ..trio.clone() }, "a learner is also a voter"),
-            (Members { learners_next: set(&[9]), ..trio.clone() }, "a future learner is not an outgoing voter"),
-            (Members { auto_leave: true, ..trio.clone() }, "auto_leave is set without a change in progress"),
-            (Members { learners: set(&[0]), ..trio.clone() }, "a member has ID 0"),
-            (Members::voters((1..=17).map(NodeId)), "there are too many members"),
+            (
+                Members {
+                    learners: set(&[2]),
+                    ..trio.clone()
+                },
+                "a learner is also a voter",
+            ),
+            (
+                Members {
+                    learners_next: set(&[9]),
+                    ..trio.clone()
+                },
+                "a future learner is not an outgoing voter",
+            ),
+            (
+                Members {
+                    auto_leave: true,
+                    ..trio.clone()
+                },
+                "auto_leave is set without a change in progress",
+            ),
+            (
+                Members {
+                    learners: set(&[0]),
+                    ..trio.clone()
+                },
+                "a member has ID 0",
+            ),
+            (
+                Members::voters((1..=17).map(NodeId)),
+                "there are too many members",
+            ),
         ] {
             assert_eq!(members.check(), Err(error), "{members:?}");
         }
@@ -206,31 +289,69 @@ mod tests {
     #[test]
     fn new_node_is_a_learner_before_it_replaces_a_voter() {
         let (n3, n4, n5) = (NodeId(3), NodeId(4), NodeId(5));
-        let trio = Members { voters: set(&[1, 2, 3]), ..Members::default() };
-        let with = |learners: &[u64]| Members { learners: set(learners), ..trio.clone() };
-        let joint = Members { voters_outgoing: set(&[1, 2, 3]), auto_leave: true, ..trio.clone() };
-        let replace = MemberChange::Replace { learner: n4, replaced: n3 };
+        let trio = Members {
+            voters: set(&[1, 2, 3]),
+            ..Members::default()
+        };
+        let with = |learners: &[u64]| Members {
+            learners: set(learners),
+            ..trio.clone()
+        };
+        let joint = Members {
+            voters_outgoing: set(&[1, 2, 3]),
+            auto_leave: true,
+            ..trio.clone()
+        };
+        let replace = MemberChange::Replace {
+            learner: n4,
+            replaced: n3,
+        };
         for (present, wanted, expected) in [
             (trio.clone(), set(&[1, 2, 3]), None),
-            (trio.clone(), set(&[1, 2, 4]), Some(MemberChange::AddLearner(n4))),
+            (
+                trio.clone(),
+                set(&[1, 2, 4]),
+                Some(MemberChange::AddLearner(n4)),
+            ),
             (with(&[4]), set(&[1, 2, 4]), Some(replace)),
-            (with(&[4, 5]), set(&[1, 2, 4]), Some(MemberChange::Remove(n5))),
+            (
+                with(&[4, 5]),
+                set(&[1, 2, 4]),
+                Some(MemberChange::Remove(n5)),
+            ),
             (with(&[4]), set(&[1, 2, 3]), Some(MemberChange::Remove(n4))),
             // A missing or an additional node is a mistake in the configuration.
             (trio.clone(), set(&[1, 2]), None),
             (trio.clone(), set(&[1, 2, 3, 4]), None),
             (joint, set(&[1, 2, 4]), None),
         ] {
-            assert_eq!(next_change(&present, &wanted), expected, "{present:?} {wanted:?}");
+            assert_eq!(
+                next_change(&present, &wanted),
+                expected,
+                "{present:?} {wanted:?}"
+            );
         }
     }
 
     #[test]
     fn encoded_member_change_can_be_decoded() {
-        let body = encode(&[(SingleKind::AddVoter, NodeId(4)), (SingleKind::Remove, NodeId(3))]);
+        let body = encode(&[
+            (SingleKind::AddVoter, NodeId(4)),
+            (SingleKind::Remove, NodeId(3)),
+        ]);
         let decoded = decode(&body).expect("a change");
-        let read: Vec<_> = decoded.get_changes().iter().map(|c| (c.get_change_type(), c.node_id)).collect();
-        assert_eq!(read, [(eraftpb::ConfChangeType::AddNode, 4), (eraftpb::ConfChangeType::RemoveNode, 3)]);
+        let read: Vec<_> = decoded
+            .get_changes()
+            .iter()
+            .map(|c| (c.get_change_type(), c.node_id))
+            .collect();
+        assert_eq!(
+            read,
+            [
+                (eraftpb::ConfChangeType::AddNode, 4),
+                (eraftpb::ConfChangeType::RemoveNode, 3)
+            ]
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! One Raft peer: takes an input, runs raft-rs and returns the outputs.
 //!
-//! Only one disk write is pending at a time, and other inputs wait for it. A node with a stalled disk therefore sends
-//! no heartbeats and loses its leadership, instead of leading without being able to store anything.
+//! Only one disk write is pending at a time, and other inputs wait for it. A node with a stalled
+//! disk therefore sends no heartbeats and loses its leadership, instead of leading without being
+//! able to store anything.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,7 +30,8 @@ pub struct Peer {
     pub(super) applied: RaftIndex,
     /// This node's proposals by log index, until that index is committed.
     pub(super) proposals: BTreeMap<RaftIndex, (Term, u64)>,
-    /// Members by the index of the change that created them. Needed for snapshots at an earlier index.
+    /// Members by the index of the change that created them. Needed for snapshots at an earlier
+    /// index.
     pub(super) members_since: BTreeMap<RaftIndex, Members>,
     /// For each node that is receiving a snapshot, the ticks since it was sent.
     pub(super) snapshots_in_flight: BTreeMap<NodeId, usize>,
@@ -66,22 +68,37 @@ pub struct PeerStatus {
 }
 
 impl Peer {
-    /// Starts a peer from the state that its store recovered. The first outputs install this state and the members, and
-    /// apply the records that were committed after it.
-    pub fn start(options: PeerOptions, recovered: RecoveredState) -> Result<(Self, Vec<Output>), StartError> {
+    /// Starts a peer from the state that its store recovered. The first outputs install this state
+    /// and the members, and apply the records that were committed after it.
+    pub fn start(
+        options: PeerOptions,
+        recovered: RecoveredState,
+    ) -> Result<(Self, Vec<Output>), StartError> {
         options.check()?;
         let recovered = recovered.with_commit_raised();
         recovered.check()?;
-        let RecoveredState { hard_state, snapshot, compacted_to, entries } = recovered;
+        let RecoveredState {
+            hard_state,
+            snapshot,
+            compacted_to,
+            entries,
+        } = recovered;
         let applied = snapshot.index;
         // Entries of an unspecified kind have been refused above, so none is left out here.
-        let entries = entries.into_iter().filter_map(convert::entry_to_raft).collect();
+        let entries = entries
+            .into_iter()
+            .filter_map(convert::entry_to_raft)
+            .collect();
         let log = MemLog::new(hard_state, snapshot.clone(), compacted_to, entries);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&options.to_raft(applied), log, &logger)
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let seed = options.seed ^ options.id.0.rotate_left(32);
-        let timer = ElectionTimer::new(seed, options.election_ticks, options.election_ticks.saturating_mul(2));
+        let timer = ElectionTimer::new(
+            seed,
+            options.election_ticks,
+            options.election_ticks.saturating_mul(2),
+        );
         let mut peer = Self {
             options,
             raw,
@@ -100,14 +117,18 @@ impl Peer {
             fault: None,
         };
         if RaftIndex(0) < applied {
-            peer.outputs.push(Output::InstallSnapshot { index: applied, state: snapshot.state });
+            peer.outputs.push(Output::InstallSnapshot {
+                index: applied,
+                state: snapshot.state,
+            });
         }
         peer.outputs.push(Output::MembersChanged(snapshot.members));
         let outputs = peer.run();
         Ok((peer, outputs))
     }
 
-    /// Processes one input and returns the outputs in order. Equal inputs after an equal start give equal outputs.
+    /// Processes one input and returns the outputs in order. Equal inputs after an equal start give
+    /// equal outputs.
     pub fn step(&mut self, input: Input) -> Vec<Output> {
         if self.fault.is_some() {
             return Vec::new();
@@ -121,7 +142,10 @@ impl Peer {
     }
 
     /// Proposes several records in this order. A leader writes them to its disk together.
-    pub fn propose_all(&mut self, proposals: impl IntoIterator<Item = RaftProposal>) -> Vec<Output> {
+    pub fn propose_all(
+        &mut self,
+        proposals: impl IntoIterator<Item = RaftProposal>,
+    ) -> Vec<Output> {
         if self.fault.is_some() {
             return Vec::new();
         }
@@ -134,7 +158,12 @@ impl Peer {
     pub fn status(&self) -> PeerStatus {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;
-        let matched = raft.prs().iter().filter(|_| leads).map(|(id, p)| (NodeId(*id), RaftIndex(p.matched))).collect();
+        let matched = raft
+            .prs()
+            .iter()
+            .filter(|_| leads)
+            .map(|(id, p)| (NodeId(*id), RaftIndex(p.matched)))
+            .collect();
         PeerStatus {
             id: self.options.id,
             leadership: self.leadership,
@@ -170,9 +199,10 @@ impl Peer {
 
     fn enqueue(&mut self, input: Input) {
         if let Some(newest) = heartbeat_from(&input) {
-            // Keep only the newest heartbeat of each node. While a disk stalls for minutes, hundreds would queue up and
-            // then all be answered at once.
-            self.inbox.retain(|queued| heartbeat_from(queued) != Some(newest));
+            // Keep only the newest heartbeat of each node. While a disk stalls for minutes,
+            // hundreds would queue up and then all be answered at once.
+            self.inbox
+                .retain(|queued| heartbeat_from(queued) != Some(newest));
         }
         if self.inbox.len() < self.options.queue_inputs_max {
             self.inbox.push_back(input);
@@ -181,9 +211,15 @@ impl Peer {
         // Raft tolerates lost messages and ticks, but a proposal must always get an answer.
         match input {
             Input::Propose(RaftProposal { token, .. }) | Input::ChangeMembers { token, .. } => {
-                self.outputs.push(Output::Dropped { token, why: DropReason::Overloaded });
+                self.outputs.push(Output::Dropped {
+                    token,
+                    why: DropReason::Overloaded,
+                });
             }
-            Input::Message { from, .. } => self.outputs.push(Output::Rejected { from, why: Rejected::Overloaded }),
+            Input::Message { from, .. } => self.outputs.push(Output::Rejected {
+                from,
+                why: Rejected::Overloaded,
+            }),
             Input::SnapshotTaken { .. } => self.log_growth.snapshot_requested = false,
             Input::Tick
             | Input::Persisted(_)
@@ -242,8 +278,12 @@ impl Peer {
         if let Err(reason) = check::check(&self.raw.raft, from, &message) {
             self.outputs.push(Output::Rejected { from, why: reason });
             if let Rejected::CommitBeyondLog { commit, last } = reason {
-                // A leader tells a follower to commit only entries that this follower has acknowledged.
-                let fault = PeerFault::LostAcknowledged { acknowledged: commit, held: last };
+                // A leader tells a follower to commit only entries that this follower has
+                // acknowledged.
+                let fault = PeerFault::LostAcknowledged {
+                    acknowledged: commit,
+                    held: last,
+                };
                 self.fault = Some(fault);
                 self.outputs.push(Output::Faulted(fault));
             }
@@ -251,11 +291,18 @@ impl Peer {
         }
         let result = convert::message_to_raft(message).map(|message| self.raw.step(message));
         match result {
-            None => self.outputs.push(Output::Rejected { from, why: Rejected::Kind }),
+            None => self.outputs.push(Output::Rejected {
+                from,
+                why: Rejected::Kind,
+            }),
             Some(Err(raft::Error::StepPeerNotFound)) => {
-                self.outputs.push(Output::Rejected { from, why: Rejected::NotAMember });
+                self.outputs.push(Output::Rejected {
+                    from,
+                    why: Rejected::NotAMember,
+                });
             }
-            // Other errors concern proposals and snapshots, which messages of the accepted kinds cannot cause.
+            // Other errors concern proposals and snapshots, which messages of the accepted kinds
+            // cannot cause.
             Some(Ok(()) | Err(_)) => {}
         }
     }
@@ -273,7 +320,9 @@ impl Peer {
             return Err(DropReason::TooLarge);
         }
         self.check_leads()?;
-        self.raw.propose(Vec::new(), bytes.to_vec()).map_err(|_| DropReason::Overloaded)
+        self.raw
+            .propose(Vec::new(), bytes.to_vec())
+            .map_err(|_| DropReason::Overloaded)
     }
 
     fn append_member_change(&mut self, change: MemberChange) -> Result<(), DropReason> {
@@ -285,24 +334,38 @@ impl Peer {
         request.set_msg_type(eraftpb::MessageType::MsgPropose);
         request.from = self.options.id.0;
         request.set_entries(vec![entry].into());
-        self.raw.raft.step(request).map_err(|_| DropReason::Overloaded)
+        self.raw
+            .raft
+            .step(request)
+            .map_err(|_| DropReason::Overloaded)
     }
 
-    /// Only the leader accepts proposals. On a follower, raft-rs would forward them without reporting the outcome.
+    /// Only the leader accepts proposals. On a follower, raft-rs would forward them without
+    /// reporting the outcome.
     fn check_leads(&self) -> Result<(), DropReason> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
-            return Err(DropReason::NotLeader(convert::node_from_raft(raft.leader_id)));
+            return Err(DropReason::NotLeader(convert::node_from_raft(
+                raft.leader_id,
+            )));
         }
-        if raft.lead_transferee.is_some() { Err(DropReason::LeadershipTransferring) } else { Ok(()) }
+        if raft.lead_transferee.is_some() {
+            Err(DropReason::LeadershipTransferring)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Reports that the proposal with this token is the last entry of the log now, or why it was dropped.
+    /// Reports that the proposal with this token is the last entry of the log now, or why it was
+    /// dropped.
     fn answer_proposal(&mut self, token: u64, appended: Result<(), DropReason>) {
         if let Err(why) = appended {
             return self.outputs.push(Output::Dropped { token, why });
         }
-        let (index, term) = (RaftIndex(self.raw.raft.raft_log.last_index()), Term(self.raw.raft.term));
+        let (index, term) = (
+            RaftIndex(self.raw.raft.raft_log.last_index()),
+            Term(self.raw.raft.term),
+        );
         self.proposals.insert(index, (term, token));
         self.outputs.push(Output::Proposed { token, index, term });
     }
@@ -310,8 +373,8 @@ impl Peer {
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
         for message in messages {
             let to = NodeId(message.to);
-            // Messages that must not leave a node have no wire format. raft-rs creates none, because nothing is
-            // forwarded.
+            // Messages that must not leave a node have no wire format. raft-rs creates none,
+            // because nothing is forwarded.
             if let Some(message) = convert::message_from_raft(message) {
                 self.outputs.push(Output::Send { to, message });
             }
@@ -320,14 +383,21 @@ impl Peer {
 
     pub(super) fn report_leadership(&mut self) {
         let raft = &self.raw.raft;
-        let applied_in_term = raft.raft_log.term(self.applied.0).is_ok_and(|term| term == raft.term);
+        let applied_in_term = raft
+            .raft_log
+            .term(self.applied.0)
+            .is_ok_and(|term| term == raft.term);
         let role = match raft.state {
             StateRole::Leader if applied_in_term => RaftRole::Leading,
             StateRole::Leader => RaftRole::Elected,
             StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate,
             StateRole::Follower => RaftRole::Follower,
         };
-        let leadership = Leadership { term: Term(raft.term), leader: convert::node_from_raft(raft.leader_id), role };
+        let leadership = Leadership {
+            term: Term(raft.term),
+            leader: convert::node_from_raft(raft.leader_id),
+            role,
+        };
         if leadership != self.leadership {
             self.leadership = leadership;
             self.outputs.push(Output::LeadershipChanged(leadership));
@@ -337,7 +407,13 @@ impl Peer {
 
 /// Returns the sender and kind if the input is a heartbeat or the answer to one.
 fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
-    let Input::Message { from, message } = input else { return None };
+    let Input::Message { from, message } = input else {
+        return None;
+    };
     let kind = message.kind();
-    matches!(kind, MessageKind::Heartbeat | MessageKind::HeartbeatResponse).then_some((*from, kind))
+    matches!(
+        kind,
+        MessageKind::Heartbeat | MessageKind::HeartbeatResponse
+    )
+    .then_some((*from, kind))
 }

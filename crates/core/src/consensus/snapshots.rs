@@ -1,5 +1,5 @@
-//! Snapshots and log compaction: requests snapshots, stores them, and retries those that were lost on the way to a
-//! follower.
+//! Snapshots and log compaction: requests snapshots, stores them, and retries those that were lost
+//! on the way to a follower.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use super::start::SnapshotData;
 use tanist_model::exact::Minus;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
-/// After this many election timeouts without progress, a snapshot counts as lost. raft-rs would wait forever.
+/// After this many election timeouts without progress, a snapshot counts as lost. raft-rs would
+/// wait forever.
 const SNAPSHOT_TIMEOUT_ELECTIONS: usize = 4;
 
 impl Peer {
@@ -23,53 +24,103 @@ impl Peer {
         let newest = self.raw.store().newest_snapshot();
         let bytes = state.len();
         if self.options.snapshot_bytes_max < bytes {
-            self.outputs.push(Output::SnapshotTooLarge { bytes, bytes_max: self.options.snapshot_bytes_max });
+            self.outputs.push(Output::SnapshotTooLarge {
+                bytes,
+                bytes_max: self.options.snapshot_bytes_max,
+            });
             return;
         }
-        // Ignore a state that is older than the newest snapshot, or newer than the last applied entry.
-        let Some(term) = self.raw.store().term_at(index.0).filter(|_| newest.index < index && index <= self.applied)
+        // Ignore a state that is older than the newest snapshot, or newer than the last applied
+        // entry.
+        let Some(term) = self
+            .raw
+            .store()
+            .term_at(index.0)
+            .filter(|_| newest.index < index && index <= self.applied)
         else {
             return;
         };
-        let members = self.members_since.range(..=index).next_back().map_or(&newest.members, |(_, members)| members);
-        let snapshot = SnapshotData { index, term: Term(term), members: members.clone(), state };
+        let members = self
+            .members_since
+            .range(..=index)
+            .next_back()
+            .map_or(&newest.members, |(_, members)| members);
+        let snapshot = SnapshotData {
+            index,
+            term: Term(term),
+            members: members.clone(),
+            state,
+        };
         self.members_since.retain(|since, _| index < *since);
-        self.log_growth = LogGrowth { entries: self.applied.0.minus(index.0), ..LogGrowth::default() };
-        self.raw.mut_store().set_snapshot(snapshot.clone(), self.options.keep_bytes);
-        // The snapshot proves that its index is committed, but the commit index on disk may be older.
+        self.log_growth = LogGrowth {
+            entries: self.applied.0.minus(index.0),
+            ..LogGrowth::default()
+        };
+        self.raw
+            .mut_store()
+            .set_snapshot(snapshot.clone(), self.options.keep_bytes);
+        // The snapshot proves that its index is committed, but the commit index on disk may be
+        // older.
         let hard_state = Some(convert::hard_state_from_raft(&self.raw.raft.hard_state()));
         let snapshot = Some(SnapshotWrite::Own(snapshot));
-        self.begin_write(Persist { hard_state, snapshot, must_sync: true, ..Persist::default() }, None);
+        self.begin_write(
+            Persist {
+                hard_state,
+                snapshot,
+                must_sync: true,
+                ..Persist::default()
+            },
+            None,
+        );
     }
 
-    /// Deletes log entries from the disk, if the newest snapshot covers them and they are not after `up_to`. Keeps the
-    /// last `keep_entries` of them for slow followers.
+    /// Deletes log entries from the disk, if the newest snapshot covers them and they are not after
+    /// `up_to`. Keeps the last `keep_entries` of them for slow followers.
     pub(super) fn compact(&mut self, up_to: RaftIndex) {
         let covered = up_to.min(self.raw.store().newest_snapshot().index);
         let cut = RaftIndex(covered.0.saturating_sub(self.options.keep_entries));
-        // Each compaction costs a write, so wait until at least a tenth of `keep_entries` can be deleted.
+        // Each compaction costs a write, so wait until at least a tenth of `keep_entries` can be
+        // deleted.
         let step = (self.options.keep_entries / 10).max(1);
         if cut.0 < self.compaction_requested.0.saturating_add(step) {
             return;
         }
         self.compaction_requested = cut;
-        self.begin_write(Persist { compact_up_to: Some(cut), must_sync: false, ..Persist::default() }, None);
+        self.begin_write(
+            Persist {
+                compact_up_to: Some(cut),
+                must_sync: false,
+                ..Persist::default()
+            },
+            None,
+        );
     }
 
     pub(super) fn request_snapshot(&mut self) {
         if !self.log_growth.snapshot_requested {
             self.log_growth.snapshot_requested = true;
-            self.outputs.push(Output::NeedSnapshot { applied: self.applied });
+            self.outputs.push(Output::NeedSnapshot {
+                applied: self.applied,
+            });
         }
     }
 
-    /// Reports snapshots without progress as lost, so that raft-rs sends them again. Until then, raft-rs sends nothing
-    /// else to the follower, and a connection can lose a snapshot unnoticed.
+    /// Reports snapshots without progress as lost, so that raft-rs sends them again. Until then,
+    /// raft-rs sends nothing else to the follower, and a connection can lose a snapshot unnoticed.
     pub(super) fn retry_lost_snapshots(&mut self) {
-        let waiting = self.raw.raft.prs().iter().filter(|(_, progress)| progress.state == ProgressState::Snapshot);
+        let waiting = self
+            .raw
+            .raft
+            .prs()
+            .iter()
+            .filter(|(_, progress)| progress.state == ProgressState::Snapshot);
         let receivers: BTreeSet<NodeId> = waiting.map(|(id, _)| NodeId(*id)).collect();
-        self.snapshots_in_flight.retain(|node, _| receivers.contains(node));
-        let ticks_max = self.options.election_ticks.saturating_mul(SNAPSHOT_TIMEOUT_ELECTIONS);
+        self.snapshots_in_flight
+            .retain(|node, _| receivers.contains(node));
+        let ticks_max = self
+            .options
+            .election_ticks
+            .saturating_mul(SNAPSHOT_TIMEOUT_ELECTIONS);
         for node in receivers {
             let ticks = self.snapshots_in_flight.entry(node).or_insert(0);
             *ticks = ticks.saturating_add(1);

@@ -1,5 +1,5 @@
-//! The options of a peer and the state that its store recovered. Both are checked here, because raft-rs panics on
-//! errors.
+//! The options of a peer and the state that its store recovered. Both are checked here, because
+//! raft-rs panics on errors.
 
 use std::time::Duration;
 
@@ -15,9 +15,11 @@ pub struct PeerOptions {
     pub id: NodeId,
     /// Seed for election timeouts. Use a different one for each node and each start.
     pub seed: u64,
-    /// Length of one [`super::Input::Tick`]. The caller ticks at this rate; the peer itself does not use it.
+    /// Length of one [`super::Input::Tick`]. The caller ticks at this rate; the peer itself does
+    /// not use it.
     pub tick: Duration,
-    /// A follower that does not hear from a leader for one to two times this many ticks starts an election.
+    /// A follower that does not hear from a leader for one to two times this many ticks starts an
+    /// election.
     pub election_ticks: usize,
     pub heartbeat_ticks: usize,
     pub message_bytes_max: u64,
@@ -44,8 +46,9 @@ pub struct PeerOptions {
 impl PeerOptions {
     /// Returns the default options.
     ///
-    /// A leader sends a heartbeat every 100 ms, and followers start an election after 500 ms to 1 s without one. With a
-    /// shorter timeout, a node with a slow disk or a busy CPU would lose its leadership after a short pause.
+    /// A leader sends a heartbeat every 100 ms, and followers start an election after 500 ms to 1 s
+    /// without one. With a shorter timeout, a node with a slow disk or a busy CPU would lose its
+    /// leadership after a short pause.
     pub fn new(id: NodeId, seed: u64) -> Self {
         Self {
             id,
@@ -68,16 +71,22 @@ impl PeerOptions {
 
     /// Returns the options of a node that acts on Kafka.
     ///
-    /// Followers wait 1 to 2 s before an election. That is longer than a plan is valid (`PLAN_VALID_FOR`), so a
-    /// deposed leader has stopped sending to Kafka before the next leader starts. A failed leader is still replaced
-    /// within 3 s.
+    /// Followers wait 1 to 2 s before an election. That is longer than a plan is valid
+    /// (`PLAN_VALID_FOR`), so a deposed leader has stopped sending to Kafka before the next leader
+    /// starts. A failed leader is still replaced within 3 s.
     pub fn for_trio(id: NodeId, seed: u64) -> Self {
-        Self { election_ticks: 20, ..Self::new(id, seed) }
+        Self {
+            election_ticks: 20,
+            ..Self::new(id, seed)
+        }
     }
 
     /// Returns the options of a node that runs alone. It need not wait for another leader.
     pub fn for_single_node(id: NodeId) -> Self {
-        Self { election_ticks: 3, ..Self::new(id, 0) }
+        Self {
+            election_ticks: 3,
+            ..Self::new(id, 0)
+        }
     }
 
     pub(super) fn check(&self) -> Result<(), StartError> {
@@ -86,9 +95,15 @@ impl PeerOptions {
             return refuse("the node id is 0");
         }
         if self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
-            return refuse("election_ticks must be greater than heartbeat_ticks, and heartbeat_ticks at least 1");
+            return refuse(
+                "election_ticks must be greater than heartbeat_ticks, and heartbeat_ticks at \
+                 least 1",
+            );
         }
-        if self.appends_in_flight_max == 0 || self.queue_inputs_max == 0 || self.record_bytes_max == 0 {
+        if self.appends_in_flight_max == 0
+            || self.queue_inputs_max == 0
+            || self.record_bytes_max == 0
+        {
             return refuse("a limit is 0");
         }
         if self.uncommitted_bytes_max < self.message_bytes_max {
@@ -111,7 +126,8 @@ impl PeerOptions {
             max_election_tick: self.election_ticks.saturating_mul(2),
             max_uncommitted_size: self.uncommitted_bytes_max,
             max_committed_size_per_ready: self.uncommitted_bytes_max,
-            // Followers receive all pieces of a large record in one message and sync them with one disk write.
+            // Followers receive all pieces of a large record in one message and sync them with one
+            // disk write.
             batch_append: true,
             ..raft::Config::default()
         }
@@ -141,7 +157,8 @@ pub struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// Applies one write as every store must: the result is what the store would read back after the write.
+    /// Applies one write as every store must: the result is what the store would read back after
+    /// the write.
     pub fn apply_write(&mut self, write: Persist) {
         if let Some(state) = write.hard_state {
             self.hard_state = state;
@@ -149,14 +166,21 @@ impl RecoveredState {
         match write.snapshot {
             Some(SnapshotWrite::Own(snapshot)) => self.snapshot = snapshot,
             Some(SnapshotWrite::Received(snapshot)) => {
-                self.compacted_to = LogPosition { index: snapshot.index, term: snapshot.term };
+                self.compacted_to = LogPosition {
+                    index: snapshot.index,
+                    term: snapshot.term,
+                };
                 self.entries.clear();
                 self.snapshot = snapshot;
             }
             None => {}
         }
         if let Some(first) = write.entries.first() {
-            while self.entries.last().is_some_and(|entry| first.index <= entry.index) {
+            while self
+                .entries
+                .last()
+                .is_some_and(|entry| first.index <= entry.index)
+            {
                 self.entries.pop();
             }
             self.entries.extend(write.entries);
@@ -164,20 +188,35 @@ impl RecoveredState {
         if let Some(cut) = write.compact_up_to
             && let Some(entry) = self.entries.iter().find(|entry| entry.index == cut)
         {
-            self.compacted_to = LogPosition { index: cut, term: entry.term };
+            self.compacted_to = LogPosition {
+                index: cut,
+                term: entry.term,
+            };
             self.entries.retain(|entry| cut < entry.index);
         }
     }
 
     /// Returns the initial state of a new trio, which is the same on each of its nodes.
     ///
-    /// The log begins at index 1 with a snapshot that lists the members. A node that joins later has nothing at index
-    /// 1, so it receives a snapshot instead of replaying member changes.
+    /// The log begins at index 1 with a snapshot that lists the members. A node that joins later
+    /// has nothing at index 1, so it receives a snapshot instead of replaying member changes.
     pub fn bootstrap(members: Members) -> Self {
-        let first = LogPosition { index: RaftIndex(1), term: Term(1) };
+        let first = LogPosition {
+            index: RaftIndex(1),
+            term: Term(1),
+        };
         Self {
-            hard_state: HardState { term: first.term, vote: None, commit: first.index },
-            snapshot: SnapshotData { index: first.index, term: first.term, members, state: Bytes::new() },
+            hard_state: HardState {
+                term: first.term,
+                vote: None,
+                commit: first.index,
+            },
+            snapshot: SnapshotData {
+                index: first.index,
+                term: first.term,
+                members,
+                state: Bytes::new(),
+            },
             compacted_to: first,
             entries: Vec::new(),
         }
@@ -189,11 +228,14 @@ impl RecoveredState {
     }
 
     pub fn last_index(&self) -> RaftIndex {
-        self.entries.last().map_or(self.compacted_to.index, |entry| entry.index)
+        self.entries
+            .last()
+            .map_or(self.compacted_to.index, |entry| entry.index)
     }
 
-    /// Raises the commit index to the snapshot's index, which is always committed. The commit index is written without
-    /// a sync and may be older after a crash, and raft-rs panics if applied entries lie beyond it.
+    /// Raises the commit index to the snapshot's index, which is always committed. The commit index
+    /// is written without a sync and may be older after a crash, and raft-rs panics if applied
+    /// entries lie beyond it.
     pub fn with_commit_raised(mut self) -> Self {
         self.hard_state.commit = self.hard_state.commit.max(self.snapshot.index);
         self
@@ -202,7 +244,13 @@ impl RecoveredState {
     /// Checks that the state is consistent. raft-rs would panic on most contradictions.
     pub fn check(&self) -> Result<(), StartError> {
         let awaiting_admission = self.snapshot.index == RaftIndex(0);
-        if awaiting_admission && *self != (Self { hard_state: self.hard_state, ..Self::default() }) {
+        if awaiting_admission
+            && *self
+                != (Self {
+                    hard_state: self.hard_state,
+                    ..Self::default()
+                })
+        {
             return Err(StartError::NoSnapshot);
         }
         if !awaiting_admission {
@@ -212,15 +260,28 @@ impl RecoveredState {
         let last = self.last_index();
         let snapshot = &self.snapshot;
         if snapshot.index < self.compacted_to.index || last < snapshot.index {
-            return Err(StartError::Gap { wanted: snapshot.index, found: last.min(self.compacted_to.index) });
+            return Err(StartError::Gap {
+                wanted: snapshot.index,
+                found: last.min(self.compacted_to.index),
+            });
         }
-        let entry = self.entries.iter().find(|entry| entry.index == snapshot.index);
+        let entry = self
+            .entries
+            .iter()
+            .find(|entry| entry.index == snapshot.index);
         let log_term = entry.map_or(self.compacted_to.term, |entry| entry.term);
         if log_term != snapshot.term {
-            return Err(StartError::SnapshotTerm { index: snapshot.index, log: log_term, snapshot: snapshot.term });
+            return Err(StartError::SnapshotTerm {
+                index: snapshot.index,
+                log: log_term,
+                snapshot: snapshot.term,
+            });
         }
         if last < self.hard_state.commit {
-            return Err(StartError::CommitBeyondLog { commit: self.hard_state.commit, last });
+            return Err(StartError::CommitBeyondLog {
+                commit: self.hard_state.commit,
+                last,
+            });
         }
         Ok(())
     }
@@ -230,21 +291,31 @@ impl RecoveredState {
         for entry in &self.entries {
             let expected = RaftIndex(previous.index.0.saturating_add(1));
             if entry.index != expected {
-                return Err(StartError::Gap { wanted: expected, found: entry.index });
+                return Err(StartError::Gap {
+                    wanted: expected,
+                    found: entry.index,
+                });
             }
             if entry.term < previous.term || entry.kind == EntryKind::Unspecified {
                 return Err(StartError::BadEntry(entry.index));
             }
-            previous = LogPosition { index: entry.index, term: entry.term };
+            previous = LogPosition {
+                index: entry.index,
+                term: entry.term,
+            };
         }
         if self.hard_state.term < previous.term {
-            return Err(StartError::TermBehindLog { term: self.hard_state.term, log: previous.term });
+            return Err(StartError::TermBehindLog {
+                term: self.hard_state.term,
+                log: previous.term,
+            });
         }
         Ok(())
     }
 }
 
-/// Why a peer does not start. Except for [`StartError::Options`], the data directory must be replaced.
+/// Why a peer does not start. Except for [`StartError::Options`], the data directory must be
+/// replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
     #[error("invalid Raft options: {0}")]
@@ -258,28 +329,47 @@ pub enum StartError {
     /// The entry's kind is unknown, or its term is lower than that of the entry before it.
     #[error("entry {0} of the Raft log is invalid; {REJOIN}")]
     BadEntry(RaftIndex),
-    #[error("entry {index} has term {log} in the Raft log but {snapshot} in the snapshot; {REJOIN}")]
-    SnapshotTerm { index: RaftIndex, log: Term, snapshot: Term },
+    #[error(
+        "entry {index} has term {log} in the Raft log but {snapshot} in the snapshot; {REJOIN}"
+    )]
+    SnapshotTerm {
+        index: RaftIndex,
+        log: Term,
+        snapshot: Term,
+    },
     #[error("entries up to {commit} are committed, but the Raft log ends at {last}; {REJOIN}")]
     CommitBeyondLog { commit: RaftIndex, last: RaftIndex },
-    #[error("the newest known term is {term}, but the Raft log has an entry of term {log}; {REJOIN}")]
+    #[error(
+        "the newest known term is {term}, but the Raft log has an entry of term {log}; {REJOIN}"
+    )]
     TermBehindLog { term: Term, log: Term },
     #[error("raft-rs refused to start: {0}")]
     Raft(String),
 }
 
 /// A damaged data directory may lack a vote of this node, so it must not be used again.
-const REJOIN: &str = "the disk lost or changed data: move the data directory away and run `tanist node rejoin`";
+const REJOIN: &str =
+    "the disk lost or changed data: move the data directory away and run `tanist node rejoin`";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn recovered() -> RecoveredState {
-        let mut recovered = RecoveredState::bootstrap(Members::voters([NodeId(1), NodeId(2), NodeId(3)]));
-        let entry = |index| LogEntry { index, term: Term(2), kind: EntryKind::Record, bytes: Bytes::from_static(b"x") };
+        let mut recovered =
+            RecoveredState::bootstrap(Members::voters([NodeId(1), NodeId(2), NodeId(3)]));
+        let entry = |index| LogEntry {
+            index,
+            term: Term(2),
+            kind: EntryKind::Record,
+            bytes: Bytes::from_static(b"x"),
+        };
         recovered.entries = (2..=5).map(RaftIndex).map(entry).collect();
-        recovered.hard_state = HardState { term: Term(2), vote: Some(NodeId(1)), commit: RaftIndex(4) };
+        recovered.hard_state = HardState {
+            term: Term(2),
+            vote: Some(NodeId(1)),
+            commit: RaftIndex(4),
+        };
         recovered
     }
 
@@ -292,7 +382,11 @@ mod tests {
     #[test]
     fn node_that_waits_to_join_may_have_a_term() {
         let mut waiting = RecoveredState::awaiting_admission();
-        waiting.hard_state = HardState { term: Term(9), vote: None, commit: RaftIndex(0) };
+        waiting.hard_state = HardState {
+            term: Term(9),
+            vote: None,
+            commit: RaftIndex(0),
+        };
         assert_eq!(waiting.check(), Ok(()));
     }
 
@@ -304,17 +398,47 @@ mod tests {
             state.check().expect_err("a contradiction").to_string()
         };
         for (error, expected) in [
-            (error_after(|s| drop(s.entries.remove(1))), "entry 3 is missing"),
-            (error_after(|s| s.entries[3].term = Term(1)), "entry 5 of the Raft log is invalid"),
-            (error_after(|s| s.hard_state.commit = RaftIndex(9)), "committed, but the Raft log ends at 5"),
-            (error_after(|s| s.hard_state.term = Term(1)), "newest known term is 1"),
-            (error_after(|s| s.snapshot.term = Term(3)), "term 1 in the Raft log but 3 in the snapshot"),
-            (error_after(|s| s.snapshot.index = RaftIndex(7)), "entry 7 is missing"),
-            (error_after(|s| s.snapshot = SnapshotData::default()), "no snapshot"),
-            (error_after(|s| s.snapshot.members = Members::default()), "there are no voters"),
+            (
+                error_after(|s| drop(s.entries.remove(1))),
+                "entry 3 is missing",
+            ),
+            (
+                error_after(|s| s.entries[3].term = Term(1)),
+                "entry 5 of the Raft log is invalid",
+            ),
+            (
+                error_after(|s| s.hard_state.commit = RaftIndex(9)),
+                "committed, but the Raft log ends at 5",
+            ),
+            (
+                error_after(|s| s.hard_state.term = Term(1)),
+                "newest known term is 1",
+            ),
+            (
+                error_after(|s| s.snapshot.term = Term(3)),
+                "term 1 in the Raft log but 3 in the snapshot",
+            ),
+            (
+                error_after(|s| s.snapshot.index = RaftIndex(7)),
+                "entry 7 is missing",
+            ),
+            (
+                error_after(|s| s.snapshot = SnapshotData::default()),
+                "no snapshot",
+            ),
+            (
+                error_after(|s| s.snapshot.members = Members::default()),
+                "there are no voters",
+            ),
         ] {
-            assert!(error.contains(expected), "{error:?} should contain {expected:?}");
-            assert!(error.contains("rejoin"), "{error:?} should tell the operator to rejoin");
+            assert!(
+                error.contains(expected),
+                "{error:?} should contain {expected:?}"
+            );
+            assert!(
+                error.contains("rejoin"),
+                "{error:?} should tell the operator to rejoin"
+            );
         }
     }
 

@@ -1,4 +1,5 @@
-//! The prost messages of `proto/peers.proto`, generated at build time: messages between nodes and stored data.
+//! The prost messages of `proto/peers.proto`, generated at build time: messages between nodes and
+//! stored data.
 //!
 //! These types are not validated. [`super::check`] validates messages from other nodes.
 

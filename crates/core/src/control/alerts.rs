@@ -1,7 +1,9 @@
-//! Which alerts are active: one for failures that began together, and one for each other problem that lasts.
+//! Which alerts are active: one for failures that began together, and one for each other problem
+//! that lasts.
 //!
-//! Each family of alerts has a file: `brokers`, `partitions`, `changes` and `tanist`. `all_problems` collects their problems,
-//! `tracker` decides when people are told, and `notifications` decides which node tells them.
+//! Each family of alerts has a file: `brokers`, `partitions`, `changes` and `tanist`.
+//! `all_problems` collects their problems, `tracker` decides when people are told, and
+//! `notifications` decides which node tells them.
 
 mod all_problems;
 mod brokers;

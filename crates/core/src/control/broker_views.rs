@@ -13,7 +13,12 @@ use tanist_model::topology::BrokerState;
 /// Returns each broker as the nodes see it.
 pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
     let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
-    ids.extend(snapshot.reports.values().flat_map(|received| received.report.brokers.keys().copied()));
+    ids.extend(
+        snapshot
+            .reports
+            .values()
+            .flat_map(|received| received.report.brokers.keys().copied()),
+    );
     let view = |id: BrokerId| {
         let registration = snapshot.topology.brokers.get(&id);
         let load = snapshot.loads.get(&id).copied().unwrap_or_default();
@@ -29,7 +34,8 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
         let view = BrokerView {
             id,
             rack: registration.and_then(|registration| registration.rack.clone()),
-            state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+            state: registration
+                .map_or(BrokerState::Unregistered, |registration| registration.state),
             partitions_led: load.partitions_led,
             replicas: load.replicas,
             trouble: None,
@@ -37,20 +43,27 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
             failed_log_dirs: None,
             detection: None,
         };
-        BrokerView { trouble: trouble(&view, snapshot), ..view }
+        BrokerView {
+            trouble: trouble(&view, snapshot),
+            ..view
+        }
     };
     ids.into_iter().map(view).collect()
 }
 
 fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let outage = snapshot.outage(broker.id);
-    let lasts = outage.map(|outage| snapshot.taken_at.since(outage.failed_at)).unwrap_or_default();
-    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
-    // Kafka would have fenced it by now.
+    let lasts = outage
+        .map(|outage| snapshot.taken_at.since(outage.failed_at))
+        .unwrap_or_default();
+    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
+    // off from the controllers, Kafka would have fenced it by now.
     let hangs = lasts > FENCED_WITHIN && broker.state == BrokerState::Active && broker.is_lagging();
     match outage.map(|outage| outage.cause) {
         Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
-        Some(FindingKind::DiskStalled) if broker.state == BrokerState::Active && broker.is_lagging() => {
+        Some(FindingKind::DiskStalled)
+            if broker.state == BrokerState::Active && broker.is_lagging() =>
+        {
             Some(BrokerTrouble::DiskHangs)
         }
         _ if !broker.is_unreachable() => None,

@@ -1,4 +1,5 @@
-//! Carries out changes of topics, replicas and leaders: those that people have requested, and Tanist's own.
+//! Carries out changes of topics, replicas and leaders: those that people have requested, and
+//! Tanist's own.
 
 pub(super) mod effects;
 pub(super) mod lost_replicas;

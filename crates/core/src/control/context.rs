@@ -1,4 +1,5 @@
-//! What every phase of a step can use: the time, the settings, the state, the observations and the list of effects.
+//! What every phase of a step can use: the time, the settings, the state, the observations and the
+//! list of effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,31 +90,51 @@ impl StepContext<'_> {
     pub(super) fn reachable_nodes(&self) -> impl Iterator<Item = NodeId> {
         let max_age = self.options.policy.limits.report_age_max;
         let reports = self.observations.reports.iter();
-        let recent = reports.filter(move |(_, (at, _))| self.now.at.since(*at) <= max_age).map(|(node, _)| *node);
+        let recent = reports
+            .filter(move |(_, (at, _))| self.now.at.since(*at) <= max_age)
+            .map(|(node, _)| *node);
         recent.chain([self.options.me])
     }
 
     /// Returns the newest topology that this node has read.
     pub(super) fn topology(&self) -> Option<&Topology> {
-        self.observations.tracker.readings().topology.as_ref().map(|known| &*known.topology)
+        self.observations
+            .tracker
+            .readings()
+            .topology
+            .as_ref()
+            .map(|known| &*known.topology)
     }
 
     /// Combines everything that is known now into the snapshot for a decision.
     pub(super) fn assemble(&mut self) -> Snapshot {
-        self.observations.update_own_report(self.now.at, self.state.head, self.policy_digest);
+        self.observations
+            .update_own_report(self.now.at, self.state.head, self.policy_digest);
         let is_paused_by_file = self.observations.paused_by_file(self.state).is_some();
         let isolation = self.options.isolate_after.map(|after| {
             let readings = self.observations.tracker.readings();
             // A broker that is also a controller has the same ID in both roles.
-            let brokers = readings.topology().into_iter().flat_map(|topology| topology.brokers.keys().copied());
-            let dispensable =
-                brokers.filter(|broker| readings.keeps_majority_without(ControllerId(broker.0))).collect();
+            let brokers = readings
+                .topology()
+                .into_iter()
+                .flat_map(|topology| topology.brokers.keys().copied());
+            let dispensable = brokers
+                .filter(|broker| readings.keeps_majority_without(ControllerId(broker.0)))
+                .collect();
             IsolationLimits { after, dispensable }
         });
-        let constraints =
-            ActiveConstraints { isolation, ..self.state.active_constraints(is_paused_by_file, self.log_time) };
-        let reports: BTreeMap<NodeId, (Timestamp, &Report)> =
-            self.observations.reports.iter().map(|(node, (at, report))| (*node, (*at, &report.report))).collect();
+        let constraints = ActiveConstraints {
+            isolation,
+            ..self
+                .state
+                .active_constraints(is_paused_by_file, self.log_time)
+        };
+        let reports: BTreeMap<NodeId, (Timestamp, &Report)> = self
+            .observations
+            .reports
+            .iter()
+            .map(|(node, (at, report))| (*node, (*at, &report.report)))
+            .collect();
         let inputs = SnapshotInputs {
             now: self.now.at,
             log_time: self.log_time,
@@ -132,8 +153,8 @@ pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
     if context.options.policy.mode == Mode::Observe {
         return Some(ChangeWait::ObserveOnly);
     }
-    let is_paused =
-        context.state.operator_pause.is_some() || context.observations.paused_by_file(context.state).is_some();
+    let is_paused = context.state.operator_pause.is_some()
+        || context.observations.paused_by_file(context.state).is_some();
     is_paused.then_some(ChangeWait::TanistPaused)
 }
 
@@ -143,11 +164,23 @@ impl StepContext<'_> {
         let (state, readings) = (self.state, self.observations.tracker.readings());
         let readings = readings_after(&state.queued_plans(), readings.clone());
         let work = state.planned_work(self.log_time, self.topology());
-        plan_change(request, &readings, &state.past_changes(), &work, &self.options.policy).map(Arc::new)
+        plan_change(
+            request,
+            &readings,
+            &state.past_changes(),
+            &work,
+            &self.options.policy,
+        )
+        .map(Arc::new)
     }
 
     /// Orders a plan. The request comes back with it.
-    pub(super) fn order_plan(&mut self, sender: RequestSender, request: &OperatorRequest, subject: PlanningSubject) {
+    pub(super) fn order_plan(
+        &mut self,
+        sender: RequestSender,
+        request: &OperatorRequest,
+        subject: PlanningSubject,
+    ) {
         let job = PlanningJob {
             sender,
             request: request.clone(),

@@ -1,4 +1,5 @@
-//! The controller of one node, without I/O. The driver and the simulator call only [`Controller::step`].
+//! The controller of one node, without I/O. The driver and the simulator call only
+//! [`Controller::step`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +10,9 @@ use super::event::{Changed, Effect, Event, NodeRole, OperationId, PeerMessage};
 use super::leader::{Backlog, Leader};
 use super::observations::Observations;
 use super::planning::{Planned, RequestSender};
-use super::requests::changes::{answer_question, answer_with_advice, answer_with_preview, order_preview};
+use super::requests::changes::{
+    answer_question, answer_with_advice, answer_with_preview, order_preview,
+};
 use super::requests::dry_run::order_dry_run;
 use super::requests::status::{maintenance, plans, show_plan, status};
 use super::state::{State, UnappliedEntry};
@@ -20,7 +23,9 @@ use tanist_model::chain::chunk::ChunkError;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
-use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{
+    AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
+};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::alerts::alert_log_line;
@@ -39,7 +44,8 @@ pub struct Controller {
     role: NodeRole,
     /// What only the Raft leader needs. It is lost when this node stops leading.
     leader: Option<Leader>,
-    /// Whether this node has followed a leader since it started. If not, all nodes may have been down.
+    /// Whether this node has followed a leader since it started. If not, all nodes may have been
+    /// down.
     has_followed: bool,
     /// The record that the next committed entry completes, if the driver has decoded it.
     decoded: Option<Box<Record>>,
@@ -54,7 +60,8 @@ pub struct Controller {
 impl Controller {
     /// Starts a controller with the state that was stored on disk.
     pub fn new(options: ControllerOptions, state: State) -> Self {
-        let (listener, colocated_brokers) = (options.listener.clone(), options.colocated_brokers.clone());
+        let (listener, colocated_brokers) =
+            (options.listener.clone(), options.colocated_brokers.clone());
         let tracker = BrokerTracker::new(options.me, &options.policy, listener, colocated_brokers);
         let mut controller = Self {
             policy_digest: options.policy.digest(),
@@ -87,7 +94,8 @@ impl Controller {
 
     /// Takes one event and returns what the driver has to do.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        // Observe: committed records change the replicated state, other events the observations or the leader.
+        // Observe: committed records change the replicated state, other events the observations or
+        // the leader.
         let is_tick = matches!(event, Event::Tick);
         let change = self.observe(now, event);
 
@@ -100,26 +108,32 @@ impl Controller {
         if change != Changed::Nothing
             && let (mut context, Some(leader)) = self.parts(now)
         {
-            // Execute: the running plan continues as far as the facts allow. Then waiting operators get their turn.
+            // Execute: the running plan continues as far as the facts allow. Then waiting operators
+            // get their turn.
             leader.execute(&mut context);
             leader.answer_operators(&mut context);
 
-            // Decide, but never while records are being committed. The state does not show them yet, so the leader
-            // could open an incident twice, or make a second plan for the same failure (invariant 9). Little time is
-            // lost, because the commit of the last record starts the next decision.
+            // Decide, but never while records are being committed. The state does not show them
+            // yet, so the leader could open an incident twice, or make a second plan for the same
+            // failure (invariant 9). Little time is lost, because the commit of the last record
+            // starts the next decision.
             if Changed::Decision <= change && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
             }
 
-            // Record: everything written above becomes one batch. A plan runs once its intent is committed.
+            // Record: everything written above becomes one batch. A plan runs once its intent is
+            // committed.
             leader.records.propose(&mut context);
         }
 
         if is_tick {
-            // A leader sends only committed alerts. If it can commit nothing, people must hear of failures all the same.
+            // A leader sends only committed alerts. If it can commit nothing, people must hear of
+            // failures all the same.
             let role = match &self.leader {
-                Some(leader) if leader.records.is_stuck(now.at) => NodeRole::Leaderless(leader.records.term),
+                Some(leader) if leader.records.is_stuck(now.at) => {
+                    NodeRole::Leaderless(leader.records.term)
+                }
                 _ => self.role,
             };
             let mut notifications = std::mem::take(&mut self.notifications);
@@ -149,14 +163,25 @@ impl Controller {
     /// Returns a function that decodes a large record, if this committed entry completes one.
     ///
     /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.
-    pub fn large_record(&self, entry: &[u8]) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
-        let is_decoded = self.leader.as_ref().is_some_and(|leader| leader.records.has_decoded_intent());
-        if is_decoded { None } else { self.state.large_record(entry) }
+    pub fn large_record(
+        &self,
+        entry: &[u8],
+    ) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+        let is_decoded = self
+            .leader
+            .as_ref()
+            .is_some_and(|leader| leader.records.has_decoded_intent());
+        if is_decoded {
+            None
+        } else {
+            self.state.large_record(entry)
+        }
     }
 
     /// Replaces the replicated state by another node's snapshot. Returns what the driver has to do.
     ///
-    /// A node that needs a snapshot does not lead any more, so waiting operators are told that the outcome is unknown.
+    /// A node that needs a snapshot does not lead any more, so waiting operators are told that the
+    /// outcome is unknown.
     pub fn install_state(&mut self, state: State) -> Vec<Effect> {
         self.stop_leading();
         if let NodeRole::Leader(term) = self.role {
@@ -187,13 +212,17 @@ impl Controller {
 
     /// Returns how much waits at this node. Nothing does if it is not the leader.
     pub fn backlog(&self) -> Backlog {
-        self.leader.as_ref().map_or_else(Backlog::default, Leader::backlog)
+        self.leader
+            .as_ref()
+            .map_or_else(Backlog::default, Leader::backlog)
     }
 
     /// Returns what a phase may use, and the leader's part if this node leads.
     fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut Leader>) {
         let leader = self.leader.as_mut();
-        let log_time = leader.as_ref().map_or(self.state.last_record_at, |leader| leader.records.log_time(now.at));
+        let log_time = leader.as_ref().map_or(self.state.last_record_at, |leader| {
+            leader.records.log_time(now.at)
+        });
         let context = StepContext {
             now,
             log_time,
@@ -209,7 +238,11 @@ impl Controller {
     }
 
     /// Passes an event to the leader. On other nodes, it changes nothing.
-    fn lead(&mut self, now: Now, observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Changed) -> Changed {
+    fn lead(
+        &mut self,
+        now: Now,
+        observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Changed,
+    ) -> Changed {
         match self.parts(now) {
             (mut context, Some(leader)) => observe(leader, &mut context),
             (_, None) => Changed::Nothing,
@@ -220,7 +253,9 @@ impl Controller {
         match event {
             Event::Tick => self.tick(now),
             Event::Observed(observation) => self.receive_observation(now, &observation),
-            Event::Reported { from, report } => self.observations.receive_report(now.at, from, report),
+            Event::Reported { from, report } => {
+                self.observations.receive_report(now.at, from, report)
+            }
             Event::Role(role) => self.change_role(now, role),
             Event::Decoded(record) => {
                 self.decoded = Some(record);
@@ -228,19 +263,27 @@ impl Controller {
             }
             Event::Committed { index, entry } => self.apply_committed(now, index, &entry),
             Event::ProposalDropped => self.lead(now, Leader::proposal_dropped),
-            Event::StepFinished { operation, result } => {
-                self.lead(now, |leader, context| leader.step_finished(context, operation, result))
-            }
-            Event::ReadBack { operation, result } => {
-                self.lead(now, |leader, context| leader.receive_read_back(context, operation, &result))
-            }
-            Event::Reviewed { incident, plan, review } => {
-                self.lead(now, |leader, _| leader.receive_review(incident, plan, *review))
-            }
+            Event::StepFinished { operation, result } => self.lead(now, |leader, context| {
+                leader.step_finished(context, operation, result)
+            }),
+            Event::ReadBack { operation, result } => self.lead(now, |leader, context| {
+                leader.receive_read_back(context, operation, &result)
+            }),
+            Event::Reviewed {
+                incident,
+                plan,
+                review,
+            } => self.lead(now, |leader, _| {
+                leader.receive_review(incident, plan, *review)
+            }),
             Event::OperatorAsked { ticket, request } => {
                 self.receive_request(now, RequestSender::Operator { ticket }, request)
             }
-            Event::Planned { sender, request, planned } => self.receive_plan(now, sender, *request, *planned),
+            Event::Planned {
+                sender,
+                request,
+                planned,
+            } => self.receive_plan(now, sender, *request, *planned),
             Event::HistoryRebuilt => {
                 self.observations.history_rebuilt = true;
                 Changed::OwnView
@@ -262,7 +305,11 @@ impl Controller {
 
     fn tick(&mut self, now: Now) -> Changed {
         let update = self.observations.tracker.tick(now.at);
-        self.effects.extend(self.observations.metadata_log_line(now.at).map(Effect::Warn));
+        self.effects.extend(
+            self.observations
+                .metadata_log_line(now.at)
+                .map(Effect::Warn),
+        );
         let change = self.apply_tracker_update(update);
         change.max(self.lead(now, Leader::tick))
     }
@@ -284,30 +331,58 @@ impl Controller {
 
     /// Sends the probes that this node's tracker requests.
     fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Changed {
-        // Only the leader needs log ends. The brokers are busy with the failover, so the other nodes do not ask.
+        // Only the leader needs log ends. The brokers are busy with the failover, so the other
+        // nodes do not ask.
         let leads = self.leader.is_some();
-        let is_needed = |probe: &ProbeRequest| leads || !matches!(probe, ProbeRequest::Offsets { .. });
-        self.effects.extend(update.probes.into_iter().filter(is_needed).map(Effect::Probe));
-        if update.changed { Changed::OwnView } else { Changed::Nothing }
+        let is_needed =
+            |probe: &ProbeRequest| leads || !matches!(probe, ProbeRequest::Offsets { .. });
+        self.effects.extend(
+            update
+                .probes
+                .into_iter()
+                .filter(is_needed)
+                .map(Effect::Probe),
+        );
+        if update.changed {
+            Changed::OwnView
+        } else {
+            Changed::Nothing
+        }
     }
 
-    /// Sends this node's view to both other nodes, so that each of them can lead or answer `status`.
+    /// Sends this node's view to both other nodes, so that each of them can lead or answer
+    /// `status`.
     fn report(&mut self, now: Now) {
-        let report = self.observations.next_report(now.at, self.state.head, self.policy_digest);
-        for peer in self.options.voters.iter().filter(|peer| **peer != self.options.me) {
-            self.effects.push(Effect::Send { to: *peer, message: PeerMessage::Report(Box::new(report.clone())) });
+        let report = self
+            .observations
+            .next_report(now.at, self.state.head, self.policy_digest);
+        for peer in self
+            .options
+            .voters
+            .iter()
+            .filter(|peer| **peer != self.options.me)
+        {
+            self.effects.push(Effect::Send {
+                to: *peer,
+                message: PeerMessage::Report(Box::new(report.clone())),
+            });
         }
     }
 
     fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Changed {
         let records = self.leader.as_mut().map(|leader| &mut leader.records);
         let decoded = self.decoded.take().map(|record| *record);
-        match self.state.apply_predecoded(index, entry, |bytes| decoded.or_else(|| records?.take_decoded_intent(bytes)))
-        {
+        match self.state.apply_predecoded(index, entry, |bytes| {
+            decoded.or_else(|| records?.take_decoded_intent(bytes))
+        }) {
             Ok(Some(committed)) => {
                 let (head, record) = (committed.head, committed.record.clone());
                 self.last_record_seen_at = now.at;
-                if record.body == (Body::AuditLogRebuilt { node: self.options.me }) {
+                if record.body
+                    == (Body::AuditLogRebuilt {
+                        node: self.options.me,
+                    })
+                {
                     self.observations.history_rebuilt = false;
                 }
                 self.effects.push(Effect::StoreRecord(Box::new(committed)));
@@ -315,21 +390,27 @@ impl Controller {
                     self.use_changed_settings();
                 }
                 self.log_alert(&record);
-                self.lead(now, |leader, context| leader.record_committed(context, head, &record))
+                self.lead(now, |leader, context| {
+                    leader.record_committed(context, head, &record)
+                })
             }
             Ok(None) => Changed::Nothing,
-            // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a record from it.
+            // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a
+            // record from it.
             Err(
                 error @ UnappliedEntry::UnexpectedChunk(
                     _,
                     ChunkError::OutOfOrder { .. } | ChunkError::AnotherRecord { .. },
                 ),
             ) => {
-                self.effects.push(Effect::Warn(format!("a committed entry was skipped on every node: {error}")));
+                self.effects.push(Effect::Warn(format!(
+                    "a committed entry was skipped on every node: {error}"
+                )));
                 Changed::Nothing
             }
-            // Nodes of another release may apply this record. If this node skipped it, its state would differ from theirs, and as
-            // the leader it could decide differently (invariant 1). So it stops.
+            // Nodes of another release may apply this record. If this node skipped it, its state
+            // would differ from theirs, and as the leader it could decide differently (invariant
+            // 1). So it stops.
             Err(error) => {
                 self.effects.push(Effect::Stop(error.to_string()));
                 Changed::Nothing
@@ -339,7 +420,8 @@ impl Controller {
 
     /// Logs an alert on every node, because the node that wrote it may be down.
     ///
-    /// Before a node knows the leader, it only replays records from its own disk, which it has logged before.
+    /// Before a node knows the leader, it only replays records from its own disk, which it has
+    /// logged before.
     fn log_alert(&mut self, record: &Record) {
         let line = match &record.body {
             _ if matches!(self.role, NodeRole::Leaderless(_)) => return,
@@ -368,19 +450,32 @@ impl Controller {
         Changed::RunningPlan
     }
 
-    /// Drops the leader's part, and tells waiting operators that their records may or may not be committed.
+    /// Drops the leader's part, and tells waiting operators that their records may or may not be
+    /// committed.
     ///
-    /// A running plan is dropped too, even between two steps, because its intent allows requests only in its own Raft
-    /// term (invariant 2). Kafka may then have carried out only a part of the plan. The intent stays in the replicated
-    /// state, so the next leader reads back what was done and decides again (invariant 10).
+    /// A running plan is dropped too, even between two steps, because its intent allows requests
+    /// only in its own Raft term (invariant 2). Kafka may then have carried out only a part of the
+    /// plan. The intent stays in the replicated state, so the next leader reads back what was done
+    /// and decides again (invariant 10).
     fn stop_leading(&mut self) {
-        for sender in self.leader.take().into_iter().flat_map(Leader::into_senders) {
-            self.effects.extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));
+        for sender in self
+            .leader
+            .take()
+            .into_iter()
+            .flat_map(Leader::into_senders)
+        {
+            self.effects
+                .extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));
         }
     }
 
     /// Answers questions on every node, and leaves commands to the leader.
-    fn receive_request(&mut self, now: Now, sender: RequestSender, request: OperatorRequest) -> Changed {
+    fn receive_request(
+        &mut self,
+        now: Now,
+        sender: RequestSender,
+        request: OperatorRequest,
+    ) -> Changed {
         let (role, since_record) = (self.role, now.at.since(self.last_record_seen_at));
         let (mut context, leader) = self.parts(now);
         let answer = match &request.body {
@@ -401,7 +496,11 @@ impl Controller {
             }
             RequestBody::WhatIf(_) | RequestBody::Snapshot { .. } => {
                 // Without records, the time of the log stands still on a node that does not lead.
-                let log_time_behind = if leader.is_none() { since_record } else { Duration::ZERO };
+                let log_time_behind = if leader.is_none() {
+                    since_record
+                } else {
+                    Duration::ZERO
+                };
                 order_dry_run(&mut context, sender, &request, log_time_behind);
                 return Changed::Nothing;
             }
@@ -411,10 +510,14 @@ impl Controller {
                 (None, None) => not_leading(&context, role),
             },
             body => match (body.rule().answered_by, leader) {
-                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(sender, request, None),
+                (AnsweredBy::LeadersController, Some(leader)) => {
+                    return leader.receive_request(sender, request, None);
+                }
                 (AnsweredBy::LeadersController, None) => not_leading(&context, role),
                 // These requests only arrive here if the part that answers them is not ready.
-                (AnsweredBy::AuditLog, _) => OperatorResponse::Refused(RequestRefusal::AuditRebuilding),
+                (AnsweredBy::AuditLog, _) => {
+                    OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
+                }
                 _ => OperatorResponse::Refused(RequestRefusal::NoMetadata),
             },
         };
@@ -423,14 +526,24 @@ impl Controller {
     }
 
     /// Answers questions with their plan, and leaves commands to the leader.
-    fn receive_plan(&mut self, now: Now, sender: RequestSender, request: OperatorRequest, planned: Planned) -> Changed {
+    fn receive_plan(
+        &mut self,
+        now: Now,
+        sender: RequestSender,
+        request: OperatorRequest,
+        planned: Planned,
+    ) -> Changed {
         let role = self.role;
         let (mut context, leader) = self.parts(now);
         let answer = match (planned, leader) {
             (Planned::Answer(answer), _) => answer,
             (Planned::Advice(advice), _) => answer_with_advice(advice),
-            (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request, plan),
-            (Planned::Change(plan), Some(leader)) => return leader.receive_request(sender, request, Some(plan)),
+            (Planned::Change(plan), _) if request.body.only_reads() => {
+                answer_with_preview(&context, &request, plan)
+            }
+            (Planned::Change(plan), Some(leader)) => {
+                return leader.receive_request(sender, request, Some(plan));
+            }
             (Planned::Change(_), None) => not_leading(&context, role),
         };
         context.answer(sender, answer);
@@ -444,7 +557,10 @@ fn not_leading(context: &StepContext<'_>, role: NodeRole) -> OperatorResponse {
         NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader },
         NodeRole::Leader(term) | NodeRole::Leaderless(term) => {
             let nodes: BTreeSet<NodeId> = context.reachable_nodes().collect();
-            OperatorResponse::NoQuorum { term, reachable_nodes: nodes.into_iter().collect() }
+            OperatorResponse::NoQuorum {
+                term,
+                reachable_nodes: nodes.into_iter().collect(),
+            }
         }
     }
 }

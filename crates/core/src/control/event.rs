@@ -1,4 +1,5 @@
-//! The events that the controller takes, and the effects that it returns. Production and the simulator share them.
+//! The events that the controller takes, and the effects that it returns. Production and the
+//! simulator share them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,22 +40,41 @@ pub enum Event {
     Reported { from: NodeId, report: PeerReport },
     /// This node's role in the trio has changed.
     Role(NodeRole),
-    /// The record that the next committed entry completes. See [`Controller::large_record`](super::Controller).
+    /// The record that the next committed entry completes. See
+    /// [`Controller::large_record`](super::Controller).
     Decoded(Box<Record>),
-    /// An entry of the Raft log is committed: a record, or a part of a large one. Entries arrive in order, each of them once.
+    /// An entry of the Raft log is committed: a record, or a part of a large one. Entries arrive in
+    /// order, each of them once.
     Committed { index: RaftIndex, entry: Vec<u8> },
     /// Raft has dropped this node's last proposal.
     ProposalDropped,
     /// The step of an [`Effect::Apply`] has ended.
-    StepFinished { operation: OperationId, result: StepResult },
+    StepFinished {
+        operation: OperationId,
+        result: StepResult,
+    },
     /// The result of an [`Effect::ReadBack`].
-    ReadBack { operation: OperationId, result: ReadBackResult },
+    ReadBack {
+        operation: OperationId,
+        result: ReadBackResult,
+    },
     /// The language model has reviewed a plan, or failed to.
-    Reviewed { incident: IncidentId, plan: PlanDigest, review: Box<Review> },
+    Reviewed {
+        incident: IncidentId,
+        plan: PlanDigest,
+        review: Box<Review>,
+    },
     /// An operator has sent a request. The ticket identifies the operator's connection.
-    OperatorAsked { ticket: u64, request: OperatorRequest },
+    OperatorAsked {
+        ticket: u64,
+        request: OperatorRequest,
+    },
     /// The result of a [`PlanningJob`], with the operator's request.
-    Planned { sender: RequestSender, request: Box<OperatorRequest>, planned: Box<Planned> },
+    Planned {
+        sender: RequestSender,
+        request: Box<OperatorRequest>,
+        planned: Box<Planned>,
+    },
     /// The pause file of this node has changed.
     PauseFile(PauseFile),
     /// The audit log of this node was damaged and is being rebuilt.
@@ -66,8 +86,18 @@ pub enum Event {
 }
 
 impl From<FinishedJob> for Event {
-    fn from(FinishedJob { sender, request, planned }: FinishedJob) -> Self {
-        Self::Planned { sender, request: Box::new(request), planned: Box::new(planned) }
+    fn from(
+        FinishedJob {
+            sender,
+            request,
+            planned,
+        }: FinishedJob,
+    ) -> Self {
+        Self::Planned {
+            sender,
+            request: Box::new(request),
+            planned: Box::new(planned),
+        }
     }
 }
 
@@ -118,15 +148,23 @@ pub enum PeerMessage {
     Report(Box<PeerReport>),
     /// The nodes disagree about this broker. The receiver pings it at once.
     Ping(BrokerId),
-    /// An operator's request, which the sender passes on to the leader. The ticket identifies the operator's connection.
-    Request { ticket: u64, request: Box<OperatorRequest> },
+    /// An operator's request, which the sender passes on to the leader. The ticket identifies the
+    /// operator's connection.
+    Request {
+        ticket: u64,
+        request: Box<OperatorRequest>,
+    },
     /// The leader's answer to the request with this ticket.
-    Answer { ticket: u64, answer: Box<OperatorResponse> },
+    Answer {
+        ticket: u64,
+        answer: Box<OperatorResponse>,
+    },
     /// Which alerts the sender knows, and what their receivers know.
     SentAlerts(SentAlerts),
 }
 
-/// Connects an effect with the event that brings its result. The controller ignores results that it no longer expects.
+/// Connects an effect with the event that brings its result. The controller ignores results that it
+/// no longer expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OperationId(pub u64);
 
@@ -145,7 +183,13 @@ pub struct StepResult {
 
 impl StepResult {
     /// Converts the result of the actuator.
-    pub fn new(step: &Step, Applied { result, open_request }: Applied) -> Self {
+    pub fn new(
+        step: &Step,
+        Applied {
+            result,
+            open_request,
+        }: Applied,
+    ) -> Self {
         let status = match &result {
             Ok(status) => status.clone(),
             Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),
@@ -156,14 +200,23 @@ impl StepResult {
             Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),
         };
         let kafka_message = match &result {
-            Err(ApplyError::Refused(_, message)) => Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect()),
+            Err(ApplyError::Refused(_, message)) => {
+                Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect())
+            }
             _ => None,
         };
         let message = result.err().map(|error| match error {
-            ApplyError::Refused(StepRefusal::CommandFailed, why) => format!("isolate.command has failed: {why}"),
+            ApplyError::Refused(StepRefusal::CommandFailed, why) => {
+                format!("isolate.command has failed: {why}")
+            }
             _ => format!("step {} was not applied: {error}", step.action.name()),
         });
-        Self { status, message, kafka_message, open_request }
+        Self {
+            status,
+            message,
+            kafka_message,
+            open_request,
+        }
     }
 }
 
@@ -187,17 +240,29 @@ pub enum Effect {
         /// After this time, the step is not sent.
         within: Duration,
     },
-    /// Read the topology from two brokers that are not excluded, and return it as [`Event::ReadBack`].
-    ReadBack { operation: OperationId, excluded: BTreeSet<BrokerId> },
+    /// Read the topology from two brokers that are not excluded, and return it as
+    /// [`Event::ReadBack`].
+    ReadBack {
+        operation: OperationId,
+        excluded: BTreeSet<BrokerId>,
+    },
     /// Transfer Raft leadership.
     TransferLeadership { to: NodeId },
     /// Ask the language model for a review. It learns only the brief.
-    RequestReview { incident: IncidentId, plan: PlanDigest, brief: Box<ReviewBrief> },
+    RequestReview {
+        incident: IncidentId,
+        plan: PlanDigest,
+        brief: Box<ReviewBrief>,
+    },
     /// Make a plan on another thread, and return it as [`Event::Planned`].
     Plan(Box<PlanningJob>),
     /// Answer the request of an operator that has this ticket.
-    Answer { ticket: u64, answer: Box<OperatorResponse> },
-    /// Send these alerts to people. This is the complete list of active alerts, or `None` if another node sends them.
+    Answer {
+        ticket: u64,
+        answer: Box<OperatorResponse>,
+    },
+    /// Send these alerts to people. This is the complete list of active alerts, or `None` if
+    /// another node sends them.
     Notify(Option<Vec<Notification>>),
     /// Log a warning.
     Warn(String),
@@ -221,7 +286,10 @@ impl Effect {
     /// Returns the effect that answers a request, unless Tanist has made it itself.
     pub(super) fn answer(sender: RequestSender, answer: OperatorResponse) -> Option<Self> {
         match sender {
-            RequestSender::Operator { ticket } => Some(Self::Answer { ticket, answer: Box::new(answer) }),
+            RequestSender::Operator { ticket } => Some(Self::Answer {
+                ticket,
+                answer: Box::new(answer),
+            }),
             RequestSender::Tanist => None,
         }
     }

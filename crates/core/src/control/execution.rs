@@ -1,7 +1,7 @@
 //! The running plan: sends its steps one after the other, then verifies in Kafka what they did.
 //!
-//! It decides nothing. The plan and the results of the steps determine which step is next. If a step fails, the plan
-//! stops, and the leader makes a new plan from a new snapshot (invariant 9).
+//! It decides nothing. The plan and the results of the steps determine which step is next. If a
+//! step fails, the plan stops, and the leader makes a new plan from a new snapshot (invariant 9).
 
 pub(super) mod verification;
 
@@ -21,8 +21,8 @@ use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{
-    Body, Decision, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
-    TimelineEntry,
+    Body, Decision, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal,
+    StepStatus, TimelineEntry,
 };
 use tanist_model::ruling::Objection;
 use tanist_model::time::Timestamp;
@@ -35,16 +35,19 @@ pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 /// When the leader stops reading the result back. Kafka's own failover would have ended by then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a step of a change that got no answer. The broker that had the request may just have died, and its failover must
-/// not wait for long. The change continues from what the metadata shows.
+/// The same for a step of a change that got no answer. The broker that had the request may just
+/// have died, and its failover must not wait for long. The change continues from what the metadata
+/// shows.
 const UNANSWERED_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy machine with thousands of
-/// partitions, they take more than 5 s. Another plan would then be based on outdated metadata.
+/// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy
+/// machine with thousands of partitions, they take more than 5 s. Another plan would then be based
+/// on outdated metadata.
 const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
-/// has its new leader, and a read-back costs the brokers time that they need for the failover.
+/// How long after the removal of a broker the first read-back starts, for each changed partition.
+/// Before that, hardly any has its new leader, and a read-back costs the brokers time that they
+/// need for the failover.
 const READ_BACK_DELAY_PER_PARTITION: Duration = Duration::from_millis(1);
 
 /// The limits of that delay.
@@ -96,7 +99,8 @@ enum ExecutionPhase {
         since: Timestamp,
         due_at: Timestamp,
     },
-    /// The first partition of a failback has moved at this time. `failover/trial.rs` judges its new leader.
+    /// The first partition of a failback has moved at this time. `failover/trial.rs` judges its new
+    /// leader.
     AwaitingTrial(Timestamp),
     /// The record that extends the intent is being committed.
     AwaitingExtension,
@@ -106,7 +110,10 @@ enum ExecutionPhase {
 
 impl PlanExecution {
     /// Starts a plan whose intent is committed. The commit took `commit_time`.
-    #[expect(clippy::too_many_arguments, reason = "the plan, its identity and its times come from different sources")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "the plan, its identity and its times come from different sources"
+    )]
     pub(super) fn new(
         context: &StepContext<'_>,
         term: Term,
@@ -119,7 +126,10 @@ impl PlanExecution {
     ) -> Self {
         let now = context.now.at;
         let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
-        let unreachable_for = decision.finding.as_ref().map_or(Duration::ZERO, |finding| finding.unreachable_for);
+        let unreachable_for = decision
+            .finding
+            .as_ref()
+            .map_or(Duration::ZERO, |finding| finding.unreachable_for);
         let suspected_at = now.minus(commit_time).minus(unreachable_for);
         let mut execution = Self {
             incident,
@@ -145,30 +155,48 @@ impl PlanExecution {
         execution
     }
 
-    /// Continues as far as the present facts allow. Returns the record that the plan needs before it can continue.
+    /// Continues as far as the present facts allow. Returns the record that the plan needs before
+    /// it can continue.
     pub(super) fn advance(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
         let now = context.now.at;
         match self.phase {
             ExecutionPhase::Next | ExecutionPhase::Extended => self.send_next_step(context),
-            ExecutionPhase::Verifying { operation: None, since, due_at } if due_at <= now => {
+            ExecutionPhase::Verifying {
+                operation: None,
+                since,
+                due_at,
+            } if due_at <= now => {
                 self.read_back(context, since);
                 None
             }
             ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
-            // The busy partitions of another failed broker matter more than the idle ones of this plan. The next plan takes them
-            // up, unless the failure is gray: without its busy partitions, it shows no signs.
+            // The busy partitions of another failed broker matter more than the idle ones of this
+            // plan. The next plan takes them up, unless the failure is gray: without its busy
+            // partitions, it shows no signs.
             ExecutionPhase::HeadStart(_)
-                if self.delays_a_failover && self.plan.failed_brokers().all(|(_, kind)| kind.is_failure()) =>
+                if self.delays_a_failover
+                    && self
+                        .plan
+                        .failed_brokers()
+                        .all(|(_, kind)| kind.is_failure()) =>
             {
-                self.stop(context, self.next_step()?.number, StepStatus::NotSent(NotSentReason::PreconditionFailed))
+                self.stop(
+                    context,
+                    self.next_step()?.number,
+                    StepStatus::NotSent(NotSentReason::PreconditionFailed),
+                )
             }
-            // The time limit of the intent has passed by now, so the next step needs one of its own (decision 2). The steps
-            // before are not read back, because the brokers are busy. Kafka has answered them, and the next step changes
-            // other partitions. The read-back at the end covers them all.
+            // The time limit of the intent has passed by now, so the next step needs one of its own
+            // (decision 2). The steps before are not read back, because the brokers are busy. Kafka
+            // has answered them, and the next step changes other partitions. The read-back at the
+            // end covers them all.
             ExecutionPhase::HeadStart(until) if until <= now => Some(self.extend()),
-            // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It does not change Kafka's
-            // metadata, so it can go on beside the failover of another broker.
-            ExecutionPhase::AwaitingStep(_) if self.plan.isolated_broker().is_some() && self.delays_a_failover => {
+            // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It
+            // does not change Kafka's metadata, so it can go on beside the failover of another
+            // broker.
+            ExecutionPhase::AwaitingStep(_)
+                if self.plan.isolated_broker().is_some() && self.delays_a_failover =>
+            {
                 self.finish_step(self.next_step()?.number, StepStatus::Unanswered);
                 Some(self.finish(None))
             }
@@ -201,7 +229,9 @@ impl PlanExecution {
         let number = self.next_step()?.number;
         self.mark(context.now.at, FailoverStage::Answered(number));
         if let Some(message) = result.message {
-            context.effects.push(Effect::Warn(format!("step {number}: {message}")));
+            context
+                .effects
+                .push(Effect::Warn(format!("step {number}: {message}")));
         }
         self.kafka_message = result.kafka_message;
         self.open_requests.extend(result.open_request);
@@ -211,9 +241,10 @@ impl PlanExecution {
                 self.phase = ExecutionPhase::Next;
                 None
             }
-            // Kafka may have applied the step, or a broker may still hold the request. Sending it again could undo a
-            // change that somebody has made meanwhile (decision 5), and the next step may depend on it. So send nothing
-            // else before the read-back shows the step. If it never does, the outcome is unknown.
+            // Kafka may have applied the step, or a broker may still hold the request. Sending it
+            // again could undo a change that somebody has made meanwhile (decision 5), and the next
+            // step may depend on it. So send nothing else before the read-back shows the step. If
+            // it never does, the outcome is unknown.
             StepStatus::Unanswered => {
                 self.finish_step(number, result.status);
                 self.verify(context)
@@ -233,26 +264,46 @@ impl PlanExecution {
         result: &ReadBackResult,
     ) -> Option<Body> {
         let now = context.now.at;
-        let ExecutionPhase::Verifying { operation: Some(awaited), since, .. } = self.phase else { return None };
+        let ExecutionPhase::Verifying {
+            operation: Some(awaited),
+            since,
+            ..
+        } = self.phase
+        else {
+            return None;
+        };
         if awaited != operation {
             return None;
         }
-        // Each broker answers from its own copy of the metadata, which may be behind. A missing effect therefore does
-        // not prove that a step has failed, and the leader reads again until a timeout (decision 5). It waits longer if
-        // Kafka has confirmed the steps, because a new plan would be based on the same old metadata. But no other plan
-        // can run meanwhile (invariant 9), so the shorter timeout applies if another failover is waiting.
+        // Each broker answers from its own copy of the metadata, which may be behind. A missing
+        // effect therefore does not prove that a step has failed, and the leader reads again until
+        // a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a new
+        // plan would be based on the same old metadata. But no other plan can run meanwhile
+        // (invariant 9), so the shorter timeout applies if another failover is waiting.
         let missing = self.missing_effects(&result.topologies);
-        let is_verified = result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
-        let is_confirmed = self.unverified().all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
-        let shows_old_state = missing.as_ref().is_some_and(|missing| !missing.is_complete());
-        let is_late = is_confirmed && shows_old_state && !self.delays_a_failover && !self.has_lost_a_leader(context);
+        let is_verified =
+            result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
+        let is_confirmed = self
+            .unverified()
+            .all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
+        let shows_old_state = missing
+            .as_ref()
+            .is_some_and(|missing| !missing.is_complete());
+        let is_late = is_confirmed
+            && shows_old_state
+            && !self.delays_a_failover
+            && !self.has_lost_a_leader(context);
         let timeout = match self.plan.origin {
             _ if is_late => LATE_METADATA_TIMEOUT,
             Origin::Change { .. } if !is_confirmed => UNANSWERED_CHANGE_TIMEOUT,
             _ => VERIFY_TIMEOUT,
         };
         if !is_verified && now.since(since) < timeout {
-            self.phase = ExecutionPhase::Verifying { operation: None, since, due_at: now.plus(VERIFY_INTERVAL) };
+            self.phase = ExecutionPhase::Verifying {
+                operation: None,
+                since,
+                due_at: now.plus(VERIFY_INTERVAL),
+            };
             return None;
         }
         match missing {
@@ -263,7 +314,11 @@ impl PlanExecution {
             }
             Some(missing) if missing.is_complete() => {
                 let by_one_broker = result.topologies.len() < 2;
-                let stage = if by_one_broker { FailoverStage::VerifiedByOne } else { FailoverStage::Verified };
+                let stage = if by_one_broker {
+                    FailoverStage::VerifiedByOne
+                } else {
+                    FailoverStage::Verified
+                };
                 self.mark(now, stage);
                 self.verified(context, &missing)
             }
@@ -282,16 +337,20 @@ impl PlanExecution {
     }
 
     fn send_next_step(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
-        let Some(step) = self.next_step().cloned() else { return self.verify(context) };
+        let Some(step) = self.next_step().cloned() else {
+            return self.verify(context);
+        };
         match step.when {
-            StepCondition::AfterPreviousStep if self.phase != ExecutionPhase::Extended => self.verify(context),
+            StepCondition::AfterPreviousStep if self.phase != ExecutionPhase::Extended => {
+                self.verify(context)
+            }
             StepCondition::AfterHeadStart if self.phase != ExecutionPhase::Extended => {
                 self.phase = ExecutionPhase::HeadStart(context.now.at.plus(HEAD_START));
                 None
             }
-            StepCondition::Immediately | StepCondition::AfterPreviousStep | StepCondition::AfterHeadStart => {
-                self.send_step(context, &step)
-            }
+            StepCondition::Immediately
+            | StepCondition::AfterPreviousStep
+            | StepCondition::AfterHeadStart => self.send_step(context, &step),
         }
     }
 
@@ -300,11 +359,18 @@ impl PlanExecution {
         if self.valid_until <= now {
             return self.intent_expired(context, step.number);
         }
-        // The plan was made before its commit. Since then, an operator may have paused Tanist, or the failed broker may
-        // have answered again. So the guard checks the step against a new snapshot (invariant 3). The metadata in that
-        // snapshot can be as old as `topology_age_max`, and may show a replica that has left the ISR. That is
-        // acceptable because the actuator reads the partitions again before it moves their leaders (invariant 7).
-        let objections = recheck(step, &self.plan, &context.assemble(), &context.options.policy);
+        // The plan was made before its commit. Since then, an operator may have paused Tanist, or
+        // the failed broker may have answered again. So the guard checks the step against a new
+        // snapshot (invariant 3). The metadata in that snapshot can be as old as
+        // `topology_age_max`, and may show a replica that has left the ISR. That is acceptable
+        // because the actuator reads the partitions again before it moves their leaders (invariant
+        // 7).
+        let objections = recheck(
+            step,
+            &self.plan,
+            &context.assemble(),
+            &context.options.policy,
+        );
         let not_sent = if objections.contains(&Objection::Paused) {
             Some(NotSentReason::Paused)
         } else if objections.contains(&Objection::ControllerUnreachable) {
@@ -319,7 +385,12 @@ impl PlanExecution {
         let operation = context.next_operation();
         self.phase = ExecutionPhase::AwaitingStep(operation);
         let within = self.valid_until.since(now);
-        context.effects.push(Effect::Apply { operation, step: Box::new(step.clone()), term: self.term, within });
+        context.effects.push(Effect::Apply {
+            operation,
+            step: Box::new(step.clone()),
+            term: self.term,
+            within,
+        });
         None
     }
 
@@ -330,7 +401,11 @@ impl PlanExecution {
         }
         let since = context.now.at;
         let due_at = since.plus(self.read_back_delay());
-        self.phase = ExecutionPhase::Verifying { operation: None, since, due_at };
+        self.phase = ExecutionPhase::Verifying {
+            operation: None,
+            since,
+            due_at,
+        };
         if due_at <= since {
             self.read_back(context, since);
         }
@@ -339,14 +414,25 @@ impl PlanExecution {
 
     fn read_back(&mut self, context: &mut StepContext<'_>, since: Timestamp) {
         let (now, operation) = (context.now.at, context.next_operation());
-        self.phase = ExecutionPhase::Verifying { operation: Some(operation), since, due_at: now };
+        self.phase = ExecutionPhase::Verifying {
+            operation: Some(operation),
+            since,
+            due_at: now,
+        };
         // Only brokers that follow the metadata log can confirm a result.
         let unhealthy = context.observations.tracker.unhealthy_brokers(now);
         let excluded = self.failed.iter().copied().chain(unhealthy).collect();
-        context.effects.push(Effect::ReadBack { operation, excluded });
+        context.effects.push(Effect::ReadBack {
+            operation,
+            excluded,
+        });
     }
 
-    fn verified(&mut self, context: &mut StepContext<'_>, missing: &MissingEffects) -> Option<Body> {
+    fn verified(
+        &mut self,
+        context: &mut StepContext<'_>,
+        missing: &MissingEffects,
+    ) -> Option<Body> {
         self.mark_verified();
         self.retract_refused(missing);
         if let Some(Phase::OnTrial(_) | Phase::TrialFailed(_)) = self.recovery_phase(context) {
@@ -355,7 +441,10 @@ impl PlanExecution {
                 return Some(self.give_way());
             }
             // The trial begins when this node's metadata shows the new leader.
-            context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded: BTreeSet::new(), attempt: 0 }));
+            context.effects.push(Effect::Probe(ProbeRequest::Topology {
+                excluded: BTreeSet::new(),
+                attempt: 0,
+            }));
             self.phase = ExecutionPhase::AwaitingTrial(context.now.at);
             return None;
         }
@@ -363,9 +452,11 @@ impl PlanExecution {
     }
 
     fn continue_or_finish(&mut self) -> Body {
-        let has_succeeded =
-            |outcome: &StepOutcome| matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun);
-        let can_continue = self.next_step().is_some() && self.step_outcomes.iter().all(has_succeeded);
+        let has_succeeded = |outcome: &StepOutcome| {
+            matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun)
+        };
+        let can_continue =
+            self.next_step().is_some() && self.step_outcomes.iter().all(has_succeeded);
         if !can_continue {
             self.finish(None)
         } else if self.delays_a_failover && returns_leadership(&self.plan.origin) {
@@ -380,11 +471,20 @@ impl PlanExecution {
         if !returns_leadership(&self.plan.origin) {
             return None;
         }
-        context.state.brokers.get(&context.state.broker_of(self.incident)?)?.phase()
+        context
+            .state
+            .brokers
+            .get(&context.state.broker_of(self.incident)?)?
+            .phase()
     }
 
-    /// Continues only if the broker has passed its trial. If the plan has to end before, the trial goes on without it.
-    fn continue_after_trial(&mut self, context: &StepContext<'_>, since: Timestamp) -> Option<Body> {
+    /// Continues only if the broker has passed its trial. If the plan has to end before, the trial
+    /// goes on without it.
+    fn continue_after_trial(
+        &mut self,
+        context: &StepContext<'_>,
+        since: Timestamp,
+    ) -> Option<Body> {
         match self.recovery_phase(context) {
             Some(Phase::OnTrial(_)) => {
                 let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
@@ -405,42 +505,64 @@ impl PlanExecution {
     /// Ends the plan without its remaining steps. A later plan takes them up.
     fn give_way(&mut self) -> Body {
         if let Some(number) = self.next_step().map(|step| step.number) {
-            self.finish_step(number, StepStatus::NotSent(NotSentReason::PreconditionFailed));
+            self.finish_step(
+                number,
+                StepStatus::NotSent(NotSentReason::PreconditionFailed),
+            );
         }
         self.finish(None)
     }
 
     /// Notes the failed brokers whose plans wait for this one.
     pub(super) fn note_waiting_failovers(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
-        self.delays_a_failover =
-            brokers.any(|broker| !self.failed.contains(&broker) && self.plan.isolated_broker() != Some(broker));
+        self.delays_a_failover = brokers.any(|broker| {
+            !self.failed.contains(&broker) && self.plan.isolated_broker() != Some(broker)
+        });
     }
 
     /// Returns how long it took from the failure of a broker until this plan was verified.
-    pub(super) fn failover_time(&self, now: Now, began_wall_ms: u64, outcome: &Outcome) -> Option<Duration> {
-        let verified_ago = now.at.since(self.suspected_at.plus(outcome.verified_after()?));
-        let failed_ago = Duration::from_millis(now.wall_ms.checked_sub(began_wall_ms)?) + self.silence;
+    pub(super) fn failover_time(
+        &self,
+        now: Now,
+        began_wall_ms: u64,
+        outcome: &Outcome,
+    ) -> Option<Duration> {
+        let verified_ago = now
+            .at
+            .since(self.suspected_at.plus(outcome.verified_after()?));
+        let failed_ago =
+            Duration::from_millis(now.wall_ms.checked_sub(began_wall_ms)?) + self.silence;
         failed_ago.checked_sub(verified_ago)
     }
 
-    /// Returns whether a new leader of this plan has stopped since. The brokers will then never show the result.
+    /// Returns whether a new leader of this plan has stopped since. The brokers will then never
+    /// show the result.
     fn has_lost_a_leader(&self, context: &StepContext<'_>) -> bool {
         let mut moves = self.plan.steps.iter().flat_map(|step| step.action.moves());
-        context.topology().is_some_and(|topology| moves.any(|moved| !topology.is_active(moved.new_leader)))
+        context
+            .topology()
+            .is_some_and(|topology| moves.any(|moved| !topology.is_active(moved.new_leader)))
     }
 
-    /// Asks for the record that lets the next steps be sent. Its commit proves that this node still leads.
+    /// Asks for the record that lets the next steps be sent. Its commit proves that this node still
+    /// leads.
     ///
-    /// A leader that is cut off from the other nodes does not notice at once that they have elected another one, and
-    /// Kafka would carry out the requests of both. Such a leader cannot commit this record. So it sends nothing after
-    /// its present time limit, which is shorter than the shortest election timeout (decision 2).
+    /// A leader that is cut off from the other nodes does not notice at once that they have elected
+    /// another one, and Kafka would carry out the requests of both. Such a leader cannot commit
+    /// this record. So it sends nothing after its present time limit, which is shorter than the
+    /// shortest election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
         let (plan, steps, valid_for) = (self.digest, self.step_outcomes.clone(), self.valid_for);
-        Body::IntentExtended { plan, steps, valid_for }
+        Body::IntentExtended {
+            plan,
+            steps,
+            valid_for,
+        }
     }
 
-    /// Verifies what was done so far. The intent is then extended, but only if there was something to verify.
+    /// Verifies what was done so far. The intent is then extended, but only if there was something
+    /// to verify.
     fn intent_expired(&mut self, context: &mut StepContext<'_>, number: u16) -> Option<Body> {
         if self.unverified().next().is_some() {
             return self.verify(context);
@@ -449,11 +571,23 @@ impl PlanExecution {
     }
 
     /// Stops the plan, because a step failed. Verifies what was done before.
-    fn stop(&mut self, context: &mut StepContext<'_>, number: u16, status: StepStatus) -> Option<Body> {
+    fn stop(
+        &mut self,
+        context: &mut StepContext<'_>,
+        number: u16,
+        status: StepStatus,
+    ) -> Option<Body> {
         self.finish_step(number, status);
         self.skip_remaining_steps();
-        let needs_read_back = self.step_outcomes.iter().any(|outcome| may_have_changed_kafka(&outcome.status));
-        if needs_read_back { self.verify(context) } else { Some(self.finish(None)) }
+        let needs_read_back = self
+            .step_outcomes
+            .iter()
+            .any(|outcome| may_have_changed_kafka(&outcome.status));
+        if needs_read_back {
+            self.verify(context)
+        } else {
+            Some(self.finish(None))
+        }
     }
 
     fn finish(&mut self, status: Option<OutcomeStatus>) -> Body {
@@ -470,31 +604,62 @@ impl PlanExecution {
 
     fn mark(&mut self, at: Timestamp, stage: FailoverStage) {
         let after = at.since(self.suspected_at);
-        self.timeline.push(TimelineEntry { stage, after_us: u64::try_from(after.as_micros()).unwrap_or(u64::MAX) });
+        self.timeline.push(TimelineEntry {
+            stage,
+            after_us: u64::try_from(after.as_micros()).unwrap_or(u64::MAX),
+        });
     }
 
     fn next_step(&self) -> Option<&Step> {
-        self.plan.steps.iter().find(|step| self.step_outcomes.iter().all(|outcome| outcome.step != step.number))
+        self.plan.steps.iter().find(|step| {
+            self.step_outcomes
+                .iter()
+                .all(|outcome| outcome.step != step.number)
+        })
     }
 
     fn finish_step(&mut self, step: u16, status: StepStatus) {
-        self.step_outcomes.push(StepOutcome { step, status, kafka_message: self.kafka_message.take() });
+        self.step_outcomes.push(StepOutcome {
+            step,
+            status,
+            kafka_message: self.kafka_message.take(),
+        });
     }
 
     fn skip_remaining_steps(&mut self) {
         while let Some(number) = self.next_step().map(|step| step.number) {
-            self.finish_step(number, StepStatus::NotSent(NotSentReason::EarlierStepFailed));
+            self.finish_step(
+                number,
+                StepStatus::NotSent(NotSentReason::EarlierStepFailed),
+            );
         }
     }
 
-    /// Returns how long the first read-back waits: only after a failed broker was removed from the ISRs, until the
-    /// partitions have new leaders.
+    /// Returns how long the first read-back waits: only after a failed broker was removed from the
+    /// ISRs, until the partitions have new leaders.
     fn read_back_delay(&self) -> Duration {
-        if !self.plan.steps.iter().any(|step| matches!(step.action, Action::RemoveFromIsr { .. })) {
+        if !self
+            .plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.action, Action::RemoveFromIsr { .. }))
+        {
             return Duration::ZERO;
         }
-        let partitions = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
-        let most = self.plan.steps.iter().map(partitions).max().unwrap_or_default();
+        let partitions = |step: &Step| {
+            step.action
+                .moves()
+                .iter()
+                .map(|moved| moved.partitions.len())
+                .sum::<usize>()
+        };
+        let most = self
+            .plan
+            .steps
+            .iter()
+            .map(partitions)
+            .max()
+            .unwrap_or_default();
         READ_BACK_DELAY_PER_PARTITION
             .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX))
             .clamp(READ_BACK_DELAY_MIN, READ_BACK_DELAY_MAX)
@@ -506,13 +671,24 @@ impl PlanExecution {
         outcomes.filter(|outcome| may_have_changed_kafka(&outcome.status))
     }
 
-    /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no broker answered.
+    /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no
+    /// broker answered.
     fn missing_effects(&self, topologies: &[Topology]) -> Option<MissingEffects> {
-        let step_of = |outcome: &StepOutcome| self.plan.steps.iter().find(|step| step.number == outcome.step);
-        let mut sent: Vec<_> =
-            self.unverified().filter_map(|outcome| Some((step_of(outcome)?, &outcome.status))).collect();
+        let step_of = |outcome: &StepOutcome| {
+            self.plan
+                .steps
+                .iter()
+                .find(|step| step.number == outcome.step)
+        };
+        let mut sent: Vec<_> = self
+            .unverified()
+            .filter_map(|outcome| Some((step_of(outcome)?, &outcome.status)))
+            .collect();
         sent.sort_by_key(|(step, _)| step.number);
-        topologies.iter().map(|topology| missing_effects(&sent, topology)).reduce(MissingEffects::merge)
+        topologies
+            .iter()
+            .map(|topology| missing_effects(&sent, topology))
+            .reduce(MissingEffects::merge)
     }
 
     fn retract_refused(&mut self, missing: &MissingEffects) {
@@ -521,10 +697,17 @@ impl PlanExecution {
         }
     }
 
-    /// Corrects the result of a step that Kafka answered with success, but whose effects are missing.
+    /// Corrects the result of a step that Kafka answered with success, but whose effects are
+    /// missing.
     fn retract(&mut self, step: u16, missing: &PartitionSet, why: StepRefusal) {
-        for outcome in self.step_outcomes.iter_mut().filter(|outcome| outcome.step == step) {
-            let StepStatus::Done { applied, refused } = &mut outcome.status else { continue };
+        for outcome in self
+            .step_outcomes
+            .iter_mut()
+            .filter(|outcome| outcome.step == step)
+        {
+            let StepStatus::Done { applied, refused } = &mut outcome.status else {
+                continue;
+            };
             if missing.is_empty() {
                 outcome.status = StepStatus::NotConfirmed;
             } else {
@@ -537,14 +720,25 @@ impl PlanExecution {
     /// Notes that all sent steps had their effects, also the unanswered ones.
     fn mark_verified(&mut self) {
         self.steps_verified = self.step_outcomes.len();
-        for outcome in self.step_outcomes.iter_mut().filter(|outcome| outcome.status == StepStatus::Unanswered) {
-            let step = self.plan.steps.iter().find(|step| step.number == outcome.step);
+        for outcome in self
+            .step_outcomes
+            .iter_mut()
+            .filter(|outcome| outcome.status == StepStatus::Unanswered)
+        {
+            let step = self
+                .plan
+                .steps
+                .iter()
+                .find(|step| step.number == outcome.step);
             if step.is_some_and(|step| matches!(step.action, Action::Change(_))) {
                 continue; // Metadata does not show everything that a change does.
             }
             let moves = step.into_iter().flat_map(|step| step.action.moves());
             let applied = moves.flat_map(|moved| moved.partitions.iter()).collect();
-            outcome.status = StepStatus::Done { applied, refused: Vec::new() };
+            outcome.status = StepStatus::Done {
+                applied,
+                refused: Vec::new(),
+            };
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What only the Raft leader does. Everything here is volatile: the next leader starts with an empty `Leader`.
+//! What only the Raft leader does. Everything here is volatile: the next leader starts with an
+//! empty `Leader`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +14,9 @@ use super::context::StepContext;
 use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
 use super::execution::PlanExecution;
 use super::execution::verification::reconciled_outcome;
-use super::failover::decision::{DecisionContext, TransientFindings, awaits_log_ends, waits_for_running_plan};
+use super::failover::decision::{
+    DecisionContext, TransientFindings, awaits_log_ends, waits_for_running_plan,
+};
 use super::failover::failback::fail_back;
 use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::OpenRequests;
@@ -37,14 +40,17 @@ use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::OperatorRequest;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
+};
 use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
 
-/// How long the leader does not decide after it made a plan, for each partition of the cluster. Planning takes 0.4 µs
-/// per partition, and after a failure in a large cluster, many reports arrive at once.
+/// How long the leader does not decide after it made a plan, for each partition of the cluster.
+/// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive
+/// at once.
 const PLANNING_PAUSE_PER_PARTITION: Duration = Duration::from_nanos(500);
 
 /// Shorter pauses are left out.
@@ -63,7 +69,8 @@ pub(super) struct Leader {
     incidents: IncidentMemories,
     transient_findings: TransientFindings,
     execution: Option<PlanExecution>,
-    /// When the last plan of this leader ended. An older topology does not show what the plan changed.
+    /// When the last plan of this leader ended. An older topology does not show what the plan
+    /// changed.
     plan_ended_at: Option<Timestamp>,
     /// Intents of earlier leaders whose results are being read back.
     reconciling: BTreeMap<OperationId, PlanDigest>,
@@ -99,7 +106,11 @@ pub struct Backlog {
 
 impl Leader {
     /// Starts to lead. If all nodes were down, approvals are no longer valid.
-    pub(super) fn new(context: &mut StepContext<'_>, term: Term, all_nodes_were_down: bool) -> Self {
+    pub(super) fn new(
+        context: &mut StepContext<'_>,
+        term: Term,
+        all_nodes_were_down: bool,
+    ) -> Self {
         let (now, state) = (context.now.at, context.state);
         let mut leader = Self {
             records: RecordWriter::new(term, now, state.last_record_at),
@@ -120,12 +131,19 @@ impl Leader {
         leader.records.write(IncidentRef::None, Body::LeaderElected);
         if state.policy != Some(context.policy_digest) {
             let settings = context.options.policy.settings();
-            leader.records.write(IncidentRef::None, Body::PolicyChanged { settings });
+            leader
+                .records
+                .write(IncidentRef::None, Body::PolicyChanged { settings });
         }
         if all_nodes_were_down {
             for (plan, pending) in &state.pending_approvals {
-                let body = Body::Withdrawn { plan: *plan, why: Withdrawal::AllNodesDown };
-                leader.records.write(IncidentRef::Open(pending.incident), body);
+                let body = Body::Withdrawn {
+                    plan: *plan,
+                    why: Withdrawal::AllNodesDown,
+                };
+                leader
+                    .records
+                    .write(IncidentRef::Open(pending.incident), body);
             }
             for (id, change) in &state.changes {
                 if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
@@ -141,14 +159,25 @@ impl Leader {
 
     /// Returns who still waits for an answer.
     pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
-        self.requests.into_iter().map(|waiting| waiting.sender).chain(self.records.into_senders())
+        self.requests
+            .into_iter()
+            .map(|waiting| waiting.sender)
+            .chain(self.records.into_senders())
     }
 
     pub(super) fn backlog(&self) -> Backlog {
         Backlog {
             records: self.records.queue_len(),
-            operators: self.records.waiting_operator_count().saturating_add(self.requests.len()),
-            reviews: self.incidents.values().map(|memory| memory.reviews.len()).max().unwrap_or_default(),
+            operators: self
+                .records
+                .waiting_operator_count()
+                .saturating_add(self.requests.len()),
+            reviews: self
+                .incidents
+                .values()
+                .map(|memory| memory.reviews.len())
+                .max()
+                .unwrap_or_default(),
         }
     }
 
@@ -156,15 +185,22 @@ impl Leader {
         let now = context.now.at;
         if self.records.commit_timed_out(now) {
             self.records.forget_batch();
-            let warning = "a batch of records was not committed in time: proposing from fresh facts";
+            let warning =
+                "a batch of records was not committed in time: proposing from fresh facts";
             context.effects.push(Effect::Warn(warning.to_owned()));
         }
-        if self.decision_due_at <= now { Changed::Decision } else { Changed::RunningPlan }
+        if self.decision_due_at <= now {
+            Changed::Decision
+        } else {
+            Changed::RunningPlan
+        }
     }
 
-    /// Forgets a dropped batch. The next decision writes its records again if they are still needed.
+    /// Forgets a dropped batch. The next decision writes its records again if they are still
+    /// needed.
     ///
-    /// It waits for the next tick, because Raft refuses all proposals while leadership is transferred.
+    /// It waits for the next tick, because Raft refuses all proposals while leadership is
+    /// transferred.
     pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Changed {
         self.records.batch_dropped();
         self.records.answer_unknown(context, |_| true);
@@ -178,24 +214,33 @@ impl Leader {
         head: ChainHead,
         record: &Record,
     ) -> Changed {
-        // Only an intent of this term may start a plan (invariant 2). The leader of an earlier term, even if it was
-        // this node, may have sent the steps of its intent already. `reconcile` closes such intents instead.
+        // Only an intent of this term may start a plan (invariant 2). The leader of an earlier
+        // term, even if it was this node, may have sent the steps of its intent already.
+        // `reconcile` closes such intents instead.
         if record.written_by != context.options.me || record.term != self.records.term {
             return Changed::Nothing;
         }
         self.records.committed();
         match &record.body {
             Body::Decided(decision) => self.decision_committed(context, record, decision),
-            Body::IntentExtended { plan, valid_for, .. } => {
+            Body::IntentExtended {
+                plan, valid_for, ..
+            } => {
                 if let Some(execution) = self.execution.as_mut() {
                     execution.extended(context.now.at, *plan, *valid_for);
                 }
             }
             Body::Outcome(outcome) => {
-                if let Some(ended) = self.execution.take_if(|execution| execution.digest == outcome.plan) {
+                if let Some(ended) = self
+                    .execution
+                    .take_if(|execution| execution.digest == outcome.plan)
+                {
                     self.plan_ended_at = Some(context.now.at);
                     let excluded = ended.failed;
-                    context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
+                    context.effects.push(Effect::Probe(ProbeRequest::Topology {
+                        excluded,
+                        attempt: 0,
+                    }));
                 }
             }
             Body::LeadershipTransferred { to, .. } => {
@@ -209,17 +254,36 @@ impl Leader {
     }
 
     /// Starts the plan of a committed intent, and requests a review if one is missing.
-    fn decision_committed(&mut self, context: &mut StepContext<'_>, record: &Record, decision: &Decision) {
-        let (Some(plan), Some(digest), Some(incident)) = (&decision.plan, decision.plan_digest, record.incident) else {
+    fn decision_committed(
+        &mut self,
+        context: &mut StepContext<'_>,
+        record: &Record,
+        decision: &Decision,
+    ) {
+        let (Some(plan), Some(digest), Some(incident)) =
+            (&decision.plan, decision.plan_digest, record.incident)
+        else {
             return;
         };
         let (finding, snapshot) = (decision.finding.as_ref(), &decision.snapshot);
-        let subject = PlanContext { incident: Some(incident), finding, plan, digest, snapshot, change: None };
+        let subject = PlanContext {
+            incident: Some(incident),
+            finding,
+            plan,
+            digest,
+            snapshot,
+            change: None,
+        };
         match decision.verdict {
-            // A batch that was given up can still be committed, and so can the one that has replaced it. Only the first intent may
-            // run (invariant 9). Another plan is closed like that of an earlier leader, and the same plan ends with the first.
+            // A batch that was given up can still be committed, and so can the one that has
+            // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
+            // that of an earlier leader, and the same plan ends with the first.
             DecidedAction::Act { .. } if self.execution.is_some() => {
-                if self.execution.as_ref().is_some_and(|running| running.digest != digest) {
+                if self
+                    .execution
+                    .as_ref()
+                    .is_some_and(|running| running.digest != digest)
+                {
                     self.reconcile(context, digest);
                 }
                 return;
@@ -248,7 +312,10 @@ impl Leader {
 
     /// Continues the running plan as far as the facts allow.
     pub(super) fn execute(&mut self, context: &mut StepContext<'_>) {
-        let record = self.execution.as_mut().and_then(|execution| execution.advance(context));
+        let record = self
+            .execution
+            .as_mut()
+            .and_then(|execution| execution.advance(context));
         self.write_for_plan(context, record);
     }
 
@@ -258,8 +325,13 @@ impl Leader {
         operation: OperationId,
         result: StepResult,
     ) -> Changed {
-        let change = context.observations.note_step(context.now.at, &result.status);
-        let record = self.execution.as_mut().and_then(|execution| execution.step_finished(context, operation, result));
+        let change = context
+            .observations
+            .note_step(context.now.at, &result.status);
+        let record = self
+            .execution
+            .as_mut()
+            .and_then(|execution| execution.step_finished(context, operation, result));
         self.write_for_plan(context, record);
         change
     }
@@ -281,12 +353,17 @@ impl Leader {
 
     /// Writes the record that the running plan needs before it can continue or end.
     fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
-        let (Some(execution), Some(body)) = (&self.execution, body) else { return };
+        let (Some(execution), Some(body)) = (&self.execution, body) else {
+            return;
+        };
         let (id, incident) = (execution.incident, IncidentRef::Open(execution.incident));
         if let Body::Outcome(outcome) = &body {
             let (plan, status) = (outcome.plan, outcome.status);
             if status != OutcomeStatus::Done {
-                context.effects.push(Effect::Warn(format!("plan {} of {id} ended {status:?}", plan.short())));
+                context.effects.push(Effect::Warn(format!(
+                    "plan {} of {id} ended {status:?}",
+                    plan.short()
+                )));
             }
             let memory = self.incidents.entry(id).or_default();
             memory.back_off_after(context.now.at, &execution.plan.origin, outcome);
@@ -297,57 +374,98 @@ impl Leader {
         }
     }
 
-    /// Writes the outcome of a plan, and a note into the incident of each other broker that it has replaced.
+    /// Writes the outcome of a plan, and a note into the incident of each other broker that it has
+    /// replaced.
     fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
         let mut notes = Vec::new();
         if let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) {
-            let execution = self.execution.as_ref().filter(|running| running.digest == outcome.plan);
-            for (id, other) in plan.also_failed.keys().filter_map(|broker| context.state.incident_of(*broker)) {
+            let execution = self
+                .execution
+                .as_ref()
+                .filter(|running| running.digest == outcome.plan);
+            for (id, other) in plan
+                .also_failed
+                .keys()
+                .filter_map(|broker| context.state.incident_of(*broker))
+            {
                 let broker = other.finding.broker;
-                if outcome.applied_moves(plan).any(|moved| moved.old_replicas.contains(&broker)) {
-                    let after =
-                        execution.and_then(|running| running.failover_time(context.now, other.began_wall_ms, &outcome));
+                if outcome
+                    .applied_moves(plan)
+                    .any(|moved| moved.old_replicas.contains(&broker))
+                {
+                    let after = execution.and_then(|running| {
+                        running.failover_time(context.now, other.began_wall_ms, &outcome)
+                    });
                     notes.push((
                         id,
-                        JointFailover { incident, new_leaders: outcome.successors_of(broker, plan), after },
+                        JointFailover {
+                            incident,
+                            new_leaders: outcome.successors_of(broker, plan),
+                            after,
+                        },
                     ));
                 }
             }
         }
 
-        self.records.write(IncidentRef::Open(incident), Body::Outcome(outcome));
+        self.records
+            .write(IncidentRef::Open(incident), Body::Outcome(outcome));
         for (id, note) in notes {
-            self.records.write(IncidentRef::Open(id), Body::FailedOverTogether(note));
+            self.records
+                .write(IncidentRef::Open(id), Body::FailedOverTogether(note));
         }
     }
 
-    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent again (invariant 10).
+    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent
+    /// again (invariant 10).
     ///
-    /// The log does not show whether the last steps were sent, and a repeated step could undo a change that somebody
-    /// has made since (decision 5). Until the outcome is recorded, the guard holds back every other plan, even a
-    /// failover (invariant 9). If the broker still needs a failover then, a new snapshot gives a new plan.
+    /// The log does not show whether the last steps were sent, and a repeated step could undo a
+    /// change that somebody has made since (decision 5). Until the outcome is recorded, the guard
+    /// holds back every other plan, even a failover (invariant 9). If the broker still needs a
+    /// failover then, a new snapshot gives a new plan.
     fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
         let operation = context.next_operation();
         self.reconciling.insert(operation, digest);
-        context.effects.push(Effect::ReadBack { operation, excluded: BTreeSet::new() });
+        context.effects.push(Effect::ReadBack {
+            operation,
+            excluded: BTreeSet::new(),
+        });
     }
 
-    fn close_reconciled_intent(&mut self, context: &mut StepContext<'_>, digest: PlanDigest, result: &ReadBackResult) {
-        let Some(intent) = context.state.intents.get(&digest) else { return };
-        // A broker that is cut off from the controllers shows old metadata, so the leader repeats the read-back until
-        // two brokers answer (decision 5), if there are two. But no metadata shows a request that a broker still holds.
-        // So the outcome lists a fast failover as an open request, and `open_requests.rs` watches its partitions.
+    fn close_reconciled_intent(
+        &mut self,
+        context: &mut StepContext<'_>,
+        digest: PlanDigest,
+        result: &ReadBackResult,
+    ) {
+        let Some(intent) = context.state.intents.get(&digest) else {
+            return;
+        };
+        // A broker that is cut off from the controllers shows old metadata, so the leader repeats
+        // the read-back until two brokers answer (decision 5), if there are two. But no metadata
+        // shows a request that a broker still holds. So the outcome lists a fast failover as an
+        // open request, and `open_requests.rs` watches its partitions.
         if result.is_complete()
-            && let Some(topology) = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
+            && let Some(topology) =
+                Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
         {
             let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
             // A broker that was down already cannot have got the request, and may never return.
             let state = context.state;
-            let failed_at = state.broker_of(intent.incident).map(|broker| state.failed_at(broker)).unwrap_or_default();
+            let failed_at = state
+                .broker_of(intent.incident)
+                .map(|broker| state.failed_at(broker))
+                .unwrap_or_default();
             let was_down = |broker: &BrokerId| {
-                !topology.is_active(*broker) && state.outage(*broker).is_some_and(|own| own.failed_at < failed_at)
+                !topology.is_active(*broker)
+                    && state
+                        .outage(*broker)
+                        .is_some_and(|own| own.failed_at < failed_at)
             };
-            outcome.open_requests.iter_mut().for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
+            outcome
+                .open_requests
+                .iter_mut()
+                .for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
             self.write_outcome(context, intent.incident, outcome);
         } else {
             self.reconcile(context, digest);
@@ -359,11 +477,22 @@ impl Leader {
     }
 
     /// Records a review, if this leader waits for it.
-    pub(super) fn receive_review(&mut self, incident: IncidentId, plan: PlanDigest, review: Review) -> Changed {
-        let request = self.incidents.get_mut(&incident).and_then(|memory| memory.reviews.get_mut(&plan));
-        let Some(request) = request.filter(|request| request.review.is_none()) else { return Changed::Nothing };
+    pub(super) fn receive_review(
+        &mut self,
+        incident: IncidentId,
+        plan: PlanDigest,
+        review: Review,
+    ) -> Changed {
+        let request = self
+            .incidents
+            .get_mut(&incident)
+            .and_then(|memory| memory.reviews.get_mut(&plan));
+        let Some(request) = request.filter(|request| request.review.is_none()) else {
+            return Changed::Nothing;
+        };
         request.review = Some(review.clone());
-        self.records.write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
+        self.records
+            .write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
         Changed::Decision
     }
 
@@ -373,11 +502,16 @@ impl Leader {
         request: OperatorRequest,
         plan: Option<NewPlan>,
     ) -> Changed {
-        self.requests.push(WaitingRequest { sender, request, plan });
+        self.requests.push(WaitingRequest {
+            sender,
+            request,
+            plan,
+        });
         Changed::RunningPlan
     }
 
-    /// Carries out operators' requests, except those that have to wait until all records are committed.
+    /// Carries out operators' requests, except those that have to wait until all records are
+    /// committed.
     pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
         for waiting in std::mem::take(&mut self.requests) {
             let (sender, request) = (waiting.sender, &waiting.request);
@@ -390,8 +524,15 @@ impl Leader {
                 continue;
             }
             let (records, incidents) = (&mut self.records, &self.incidents);
-            let answer =
-                RequestContext { step: context, records, incidents, sender, request, plan: waiting.plan }.carry_out();
+            let answer = RequestContext {
+                step: context,
+                records,
+                incidents,
+                sender,
+                request,
+                plan: waiting.plan,
+            }
+            .carry_out();
             if let Answered::Now(answer) = answer {
                 context.answer(sender, answer);
             }
@@ -404,7 +545,11 @@ impl Leader {
             return false;
         }
         let may_decide = self.decide_not_before <= now;
-        self.decision_due_at = if may_decide { now.plus(ROUND_INTERVAL) } else { self.decide_not_before };
+        self.decision_due_at = if may_decide {
+            now.plus(ROUND_INTERVAL)
+        } else {
+            self.decide_not_before
+        };
         may_decide
     }
 
@@ -419,12 +564,20 @@ impl Leader {
             return; // The next plan needs the new setting.
         }
         let evaluations = evaluate(snapshot, &context.options.policy);
-        if evaluations.iter().any(|evaluation| evaluation.remedy.plan().is_some()) {
+        if evaluations
+            .iter()
+            .any(|evaluation| evaluation.remedy.plan().is_some())
+        {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
         }
-        let found: Vec<BrokerId> = evaluations.iter().map(|evaluation| evaluation.finding.broker).collect();
+        let found: Vec<BrokerId> = evaluations
+            .iter()
+            .map(|evaluation| evaluation.finding.broker)
+            .collect();
         if let Some(execution) = &mut self.execution {
-            let waiting = evaluations.iter().filter(|evaluation| waits_for_running_plan(evaluation, context.state));
+            let waiting = evaluations
+                .iter()
+                .filter(|evaluation| waits_for_running_plan(evaluation, context.state));
             execution.note_waiting_failovers(waiting.map(|evaluation| evaluation.finding.broker));
         }
 
@@ -436,8 +589,9 @@ impl Leader {
             transient_findings: &mut self.transient_findings,
             plan_ended_at: self.plan_ended_at,
         };
-        // This order chooses the next plan, because only the first intent of a round is recorded (`records.rs`): failovers,
-        // cancels of removals, failed trials, failbacks, and then requested changes. All of them wait for the same metadata.
+        // This order chooses the next plan, because only the first intent of a round is recorded
+        // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
+        // requested changes. All of them wait for the same metadata.
         for evaluation in &evaluations {
             let awaits_neighbour = evaluation.remedy.plan().is_some()
                 && awaits_neighbour(&evaluation.finding, snapshot, &round.step.options.policy);
@@ -468,35 +622,61 @@ impl Leader {
         }
         let (state, situation) = (context.state, Situation::new(context, snapshot, None));
         let active = self.alerts.check(context.now, situation, &state.alerts);
-        let incident = |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
-        for alert in active.values().filter(|alert| state.alerts.get(&alert.key) != Some(*alert)) {
-            self.records.write(incident(alert), Body::Alert { alert: alert.clone() });
+        let incident =
+            |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
+        for alert in active
+            .values()
+            .filter(|alert| state.alerts.get(&alert.key) != Some(*alert))
+        {
+            self.records.write(
+                incident(alert),
+                Body::Alert {
+                    alert: alert.clone(),
+                },
+            );
         }
-        for (key, alert) in state.alerts.iter().filter(|(key, _)| !active.contains_key(*key)) {
-            self.records.write(incident(alert), Body::AlertEnded { key: key.clone() });
+        for (key, alert) in state
+            .alerts
+            .iter()
+            .filter(|(key, _)| !active.contains_key(*key))
+        {
+            self.records
+                .write(incident(alert), Body::AlertEnded { key: key.clone() });
         }
     }
 
     /// Forgets closed incidents and findings that have passed.
     fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
         let open = &context.state.incidents;
-        self.transient_findings.retain(|broker, _| found.contains(broker));
+        self.transient_findings
+            .retain(|broker, _| found.contains(broker));
         let runs = |id: &IncidentId| {
             let change = context.state.changes.get(&ChangeId(*id));
             change.is_some_and(|change| change.is_active() || !change.rates_left_on.is_empty())
         };
-        self.incidents.retain(|id, memory| open.contains_key(id) || runs(id) || memory.awaits_review());
+        self.incidents
+            .retain(|id, memory| open.contains_key(id) || runs(id) || memory.awaits_review());
     }
 
-    /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit logs, expired
-    /// approvals.
+    /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
+    /// logs, expired approvals.
     fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
-        let (state, observations, cluster) = (context.state, &context.observations, &snapshot.topology.cluster);
+        let (state, observations, cluster) = (
+            context.state,
+            &context.observations,
+            &snapshot.topology.cluster,
+        );
         if state.cluster_id.is_none() && !cluster.0.is_empty() {
-            self.records.write(IncidentRef::None, Body::Initialized { cluster: cluster.clone() });
+            self.records.write(
+                IncidentRef::None,
+                Body::Initialized {
+                    cluster: cluster.clone(),
+                },
+            );
         }
         for (node, file) in observations.changed_pause_files(state) {
-            self.records.write(IncidentRef::None, Body::PauseFileChanged { node, file });
+            self.records
+                .write(IncidentRef::None, Body::PauseFileChanged { node, file });
         }
         let is_recorded = |node: &NodeId| {
             // The node repeats its report until it has this record.
@@ -505,19 +685,25 @@ impl Leader {
         };
         for (node, (_, report)) in &observations.reports {
             if report.history_rebuilt && !is_recorded(node) {
-                self.records.write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
+                self.records
+                    .write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
             }
         }
         for (plan, pending) in &state.pending_approvals {
             if pending.expires_at <= snapshot.taken_at {
-                let body = Body::Withdrawn { plan: *plan, why: Withdrawal::Expired };
-                self.records.write(IncidentRef::Open(pending.incident), body);
+                let body = Body::Withdrawn {
+                    plan: *plan,
+                    why: Withdrawal::Expired,
+                };
+                self.records
+                    .write(IncidentRef::Open(pending.incident), body);
             }
         }
     }
 
     fn pause_after_planning(&mut self, now: Timestamp, partitions: usize) {
-        let pause = PLANNING_PAUSE_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
+        let pause = PLANNING_PAUSE_PER_PARTITION
+            .saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
         if PLANNING_PAUSE_MIN <= pause {
             self.decide_not_before = now.plus(pause);
         }

@@ -1,4 +1,5 @@
-//! Transfers Raft leadership to a fitter node: if the leader cannot reach Kafka's controller, or is unhealthy itself.
+//! Transfers Raft leadership to a fitter node: if the leader cannot reach Kafka's controller, or is
+//! unhealthy itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, LeaderFitness, UnfitToLead};
 use tanist_model::time::{Timestamp, truncate_to_ms};
 
-/// How long a leader may be unhealthy while another node is healthy. After a short overload, the health score falls from 8 to
-/// below 4 in 5 s.
+/// How long a leader may be unhealthy while another node is healthy. After a short overload, the
+/// health score falls from 8 to below 4 in 5 s.
 ///
-/// The time does not count while all nodes are unhealthy, as they are while most brokers are down. When a broker returns, one
-/// node notices it first, and seems fitter for a moment. A transfer would then come at the worst time: that broker may now pass
-/// on a failover that it has held, and the next leader is slower to cancel it and never gets its answer.
+/// The time does not count while all nodes are unhealthy, as they are while most brokers are down.
+/// When a broker returns, one node notices it first, and seems fitter for a moment. A transfer
+/// would then come at the worst time: that broker may now pass on a failover that it has held, and
+/// the next leader is slower to cancel it and never gets its answer.
 const UNHEALTHY_LEADER_GRACE: Duration = Duration::from_secs(6);
 
 /// When the leader tries again if no node took over.
@@ -31,11 +33,20 @@ pub(super) struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
-    /// Records a transfer if this node is unfit to lead, another one is fitter, and no plan is running.
+    /// Records a transfer if this node is unfit to lead, another one is fitter, and no plan is
+    /// running.
     ///
     /// Returns whether it did. The transfer begins once the record is committed.
-    pub(super) fn begin(&mut self, context: &mut StepContext<'_>, records: &mut RecordWriter) -> bool {
-        let (me, now, limits) = (context.options.me, context.now.at, &context.options.policy.limits);
+    pub(super) fn begin(
+        &mut self,
+        context: &mut StepContext<'_>,
+        records: &mut RecordWriter,
+    ) -> bool {
+        let (me, now, limits) = (
+            context.options.me,
+            context.now.at,
+            &context.options.policy.limits,
+        );
         let fitness = leader_fitness(context);
         let why = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits));
         let Some((why, to)) = why.zip(transfer_target(me, &fitness, limits)) else {
@@ -43,14 +54,24 @@ impl LeadershipTransfer {
             return false;
         };
         let unfit_since = *self.unfit_since.get_or_insert(now);
-        // A closed connection to the controller needs no grace: eight readings have failed before it counts as closed.
-        let grace = if why == UnfitToLead::Unhealthy { UNHEALTHY_LEADER_GRACE } else { Duration::ZERO };
-        let is_retry_due = self.last_attempt.is_none_or(|at| RETRY_AFTER <= now.since(at));
+        // A closed connection to the controller needs no grace: eight readings have failed before
+        // it counts as closed.
+        let grace = if why == UnfitToLead::Unhealthy {
+            UNHEALTHY_LEADER_GRACE
+        } else {
+            Duration::ZERO
+        };
+        let is_retry_due = self
+            .last_attempt
+            .is_none_or(|at| RETRY_AFTER <= now.since(at));
         if now.since(unfit_since) < grace || !is_retry_due || !context.state.intents.is_empty() {
             return false;
         }
         self.last_attempt = Some(now);
-        records.write(IncidentRef::None, Body::LeadershipTransferred { to, why, fitness });
+        records.write(
+            IncidentRef::None,
+            Body::LeadershipTransferred { to, why, fitness },
+        );
         true
     }
 }
@@ -60,11 +81,26 @@ fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> 
     let (me, now) = (context.options.me, context.now.at);
     let max_age = context.options.policy.limits.report_age_max;
     let fitness = |(node, (at, peer)): (&NodeId, &(Timestamp, PeerReport))| {
-        let age = if *node == me { Duration::ZERO } else { now.since(*at) };
-        let controller_ok_ago = peer.controller_ok_ago.map(|ago| truncate_to_ms(ago.saturating_add(age)));
+        let age = if *node == me {
+            Duration::ZERO
+        } else {
+            now.since(*at)
+        };
+        let controller_ok_ago = peer
+            .controller_ok_ago
+            .map(|ago| truncate_to_ms(ago.saturating_add(age)));
         let (local_health, changes_denied) = (peer.report.local_health, peer.changes_denied);
-        let fitness = LeaderFitness { local_health, controller_ok_ago, changes_denied };
+        let fitness = LeaderFitness {
+            local_health,
+            controller_ok_ago,
+            changes_denied,
+        };
         (age <= max_age).then_some((*node, fitness))
     };
-    context.observations.reports.iter().filter_map(fitness).collect()
+    context
+        .observations
+        .reports
+        .iter()
+        .filter_map(fitness)
+        .collect()
 }

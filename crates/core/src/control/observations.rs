@@ -1,4 +1,5 @@
-//! What this node knows without the log: its own view of the brokers, the other nodes' reports and the pause files.
+//! What this node knows without the log: its own view of the brokers, the other nodes' reports and
+//! the pause files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use tanist_text::render::probe_error_line;
 /// How long `status` shows a report. For decisions, the policy sets a shorter limit.
 const REPORT_KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// After how long without metadata a node logs a warning. Restarts of a broker or of this node take less.
+/// After how long without metadata a node logs a warning. Restarts of a broker or of this node take
+/// less.
 const MISSING_METADATA_AFTER: Duration = Duration::from_secs(5);
 
 /// How long a refused change counts. An operator may have granted the right since.
@@ -46,7 +48,11 @@ pub(super) struct Observations {
 }
 
 impl Observations {
-    pub(super) fn new(voters: BTreeSet<NodeId>, tracker: BrokerTracker, pause_file: PauseFile) -> Self {
+    pub(super) fn new(
+        voters: BTreeSet<NodeId>,
+        tracker: BrokerTracker,
+        pause_file: PauseFile,
+    ) -> Self {
         Self {
             me: tracker.node(),
             voters,
@@ -66,17 +72,25 @@ impl Observations {
         self.report_due_at <= now
     }
 
-    /// Returns this node's report for the other nodes, and drops the reports of nodes that are silent.
-    pub(super) fn next_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) -> PeerReport {
+    /// Returns this node's report for the other nodes, and drops the reports of nodes that are
+    /// silent.
+    pub(super) fn next_report(
+        &mut self,
+        now: Timestamp,
+        head: ChainHead,
+        policy: Digest,
+    ) -> PeerReport {
         self.report_due_at = now.plus(ROUND_INTERVAL);
-        self.reports.retain(|_, (at, _)| now.since(*at) < REPORT_KEPT_FOR);
+        self.reports
+            .retain(|_, (at, _)| now.since(*at) < REPORT_KEPT_FOR);
         let report = self.own_report(now, head, policy);
         self.reports.insert(self.me, (now, report.clone()));
         report
     }
 
     pub(super) fn update_own_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) {
-        self.reports.insert(self.me, (now, self.own_report(now, head, policy)));
+        self.reports
+            .insert(self.me, (now, self.own_report(now, head, policy)));
     }
 
     fn own_report(&self, now: Timestamp, head: ChainHead, policy: Digest) -> PeerReport {
@@ -95,11 +109,13 @@ impl Observations {
 
     /// Returns the newest version of records that a node can read, or 0 if the node is silent.
     pub(super) fn readable_version(&self, node: NodeId) -> u16 {
-        self.reports.get(&node).map_or(0, |(_, report)| report.record_version)
+        self.reports
+            .get(&node)
+            .map_or(0, |(_, report)| report.record_version)
     }
 
-    /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it at once. Otherwise,
-    /// they may give the leadership back to this node.
+    /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it
+    /// at once. Otherwise, they may give the leadership back to this node.
     pub(super) fn note_step(&mut self, now: Timestamp, status: &StepStatus) -> Changed {
         let before = self.changes_denied(now);
         match status {
@@ -107,21 +123,36 @@ impl Observations {
             StepStatus::Done { .. } => self.denied_at = None,
             _ => {}
         }
-        if self.changes_denied(now) == before { Changed::RunningPlan } else { Changed::OwnView }
+        if self.changes_denied(now) == before {
+            Changed::RunningPlan
+        } else {
+            Changed::OwnView
+        }
     }
 
     fn changes_denied(&self, now: Timestamp) -> ChangesDenied {
-        let is_denied = self.login_problems.lacks_rights || self.denied_at.is_some_and(|at| now.since(at) < DENIED_FOR);
-        if is_denied { ChangesDenied::Yes } else { ChangesDenied::No }
+        let is_denied = self.login_problems.lacks_rights
+            || self.denied_at.is_some_and(|at| now.since(at) < DENIED_FOR);
+        if is_denied {
+            ChangesDenied::Yes
+        } else {
+            ChangesDenied::No
+        }
     }
 
     /// Stores another node's report.
     ///
-    /// Reports do not go through Raft (decision 1), and their age counts from their arrival, because the nodes do not
-    /// compare clocks (invariant 12). A report that was delayed therefore looks newer than it is, and may accuse a
-    /// broker that answers again. One such report cannot start a failover, which needs the votes of two nodes. If a
-    /// node falls silent, its last report stops counting as a vote after `report_age_max`.
-    pub(super) fn receive_report(&mut self, now: Timestamp, from: NodeId, report: PeerReport) -> Changed {
+    /// Reports do not go through Raft (decision 1), and their age counts from their arrival,
+    /// because the nodes do not compare clocks (invariant 12). A report that was delayed therefore
+    /// looks newer than it is, and may accuse a broker that answers again. One such report cannot
+    /// start a failover, which needs the votes of two nodes. If a node falls silent, its last
+    /// report stops counting as a vote after `report_age_max`.
+    pub(super) fn receive_report(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        report: PeerReport,
+    ) -> Changed {
         if from == self.me || !self.voters.contains(&from) {
             return Changed::Nothing;
         }
@@ -129,21 +160,28 @@ impl Observations {
             old.pause_file != report.pause_file || can_change_decision(&old.report, &report.report)
         });
         self.reports.insert(from, (now, report));
-        if changes_decision { Changed::Decision } else { Changed::Nothing }
+        if changes_decision {
+            Changed::Decision
+        } else {
+            Changed::Nothing
+        }
     }
 
     /// Returns a node whose pause file pauses the trio, this node first.
     ///
-    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a node fails. An
-    /// operator may have removed that file since, and Tanist then stays paused for too long. That is the smaller harm:
-    /// Kafka still fails over by itself, while a pause that ends by mistake lets Tanist change a cluster on which
-    /// people are working. For the same reason, an unreadable file counts as a pause (invariant 6).
+    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a
+    /// node fails. An operator may have removed that file since, and Tanist then stays paused for
+    /// too long. That is the smaller harm: Kafka still fails over by itself, while a pause that
+    /// ends by mistake lets Tanist change a cluster on which people are working. For the same
+    /// reason, an unreadable file counts as a pause (invariant 6).
     pub(super) fn paused_by_file(&self, state: &State) -> Option<(NodeId, PauseFile)> {
         let others = self.voters.iter().filter(|node| **node != self.me);
         std::iter::once(&self.me)
             .chain(others)
             .filter_map(|node| {
-                let file = self.reported_pause_file(*node).or_else(|| state.pause_files.get(node).copied())?;
+                let file = self
+                    .reported_pause_file(*node)
+                    .or_else(|| state.pause_files.get(node).copied())?;
                 Some((*node, file))
             })
             .find(|(_, file)| file.pauses())
@@ -152,8 +190,13 @@ impl Observations {
     /// Returns the pause files that differ from the recorded ones.
     pub(super) fn changed_pause_files(&self, state: &State) -> Vec<(NodeId, PauseFile)> {
         let recorded = |node: &NodeId| state.pause_files.get(node).copied().unwrap_or_default();
-        let reported = self.voters.iter().filter_map(|node| Some((*node, self.reported_pause_file(*node)?)));
-        reported.filter(|(node, file)| recorded(node) != *file).collect()
+        let reported = self
+            .voters
+            .iter()
+            .filter_map(|node| Some((*node, self.reported_pause_file(*node)?)));
+        reported
+            .filter(|(node, file)| recorded(node) != *file)
+            .collect()
     }
 
     fn reported_pause_file(&self, node: NodeId) -> Option<PauseFile> {
@@ -163,11 +206,14 @@ impl Observations {
         self.reports.get(&node).map(|(_, report)| report.pause_file)
     }
 
-    /// Returns a log line if this node has had no metadata for `MISSING_METADATA_AFTER`, or has it again.
+    /// Returns a log line if this node has had no metadata for `MISSING_METADATA_AFTER`, or has it
+    /// again.
     pub(super) fn metadata_log_line(&mut self, now: Timestamp) -> Option<String> {
         let readings = self.tracker.readings();
         let topology = readings.topology.as_ref();
-        if topology.is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER) {
+        if topology
+            .is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER)
+        {
             return std::mem::take(&mut self.missing_metadata_logged)
                 .then(|| "the cluster's metadata is available again".to_owned());
         }
@@ -186,9 +232,19 @@ fn can_change_decision(old: &Report, new: &Report) -> bool {
         let brokers = report.brokers.iter().map(|(id, broker)| {
             let lag = &broker.metadata_lag;
             let since_unreachable = (lag.records_since_unreachable, lag.lagged_since_unreachable);
-            (*id, broker.reachability, lag.state, since_unreachable, broker.client_traffic)
+            (
+                *id,
+                broker.reachability,
+                lag.state,
+                since_unreachable,
+                broker.client_traffic,
+            )
         });
-        (report.reaches_controller, report.local_health, brokers.collect::<Vec<_>>())
+        (
+            report.reaches_controller,
+            report.local_health,
+            brokers.collect::<Vec<_>>(),
+        )
     };
     key(old) != key(new)
 }

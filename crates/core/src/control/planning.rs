@@ -1,8 +1,8 @@
 //! Plans changes and makes dry runs outside of the controller.
 //!
-//! In a large cluster, the search for better places takes seconds, and the controller has to decide about failures
-//! meanwhile. So it only collects what a plan depends on. The driver runs the [`PlanningJob`] on another thread, and the
-//! result comes back as an event.
+//! In a large cluster, the search for better places takes seconds, and the controller has to decide
+//! about failures meanwhile. So it only collects what a plan depends on. The driver runs the
+//! [`PlanningJob`] on another thread, and the result comes back as an event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use tanist_model::operator::{OperatorRequest, OperatorResponse};
 pub enum RequestSender {
     /// The ticket identifies the operator's connection.
     Operator { ticket: u64 },
-    /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its state.
+    /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its
+    /// state.
     Tanist,
 }
 
@@ -46,7 +47,10 @@ pub(super) enum PlanningSubject {
     Change(ChangeRequest),
     Advice,
     WhatIf(Box<ClusterSnapshot>, WhatIf),
-    Snapshot { cluster: Box<ClusterSnapshot>, anonymous: bool },
+    Snapshot {
+        cluster: Box<ClusterSnapshot>,
+        anonymous: bool,
+    },
 }
 
 /// A plan, or why there is none.
@@ -85,16 +89,28 @@ impl PlanningJob {
             PlanningSubject::Change(request) => {
                 Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))
             }
-            PlanningSubject::Advice => Planned::Advice(advise(&readings, past, work, policy, self.replicas_min)),
+            PlanningSubject::Advice => {
+                Planned::Advice(advise(&readings, past, work, policy, self.replicas_min))
+            }
             PlanningSubject::WhatIf(cluster, question) => {
                 Planned::Answer(what_if::answer(&cluster, &question, |_, _| ()))
             }
             PlanningSubject::Snapshot { cluster, anonymous } => {
-                let text = if anonymous { cluster.anonymous().to_text() } else { cluster.to_text() };
+                let text = if anonymous {
+                    cluster.anonymous().to_text()
+                } else {
+                    cluster.to_text()
+                };
                 // Its serialization cannot fail. The error branch only satisfies the compiler.
-                Planned::Answer(text.map_or(OperatorResponse::OutcomeUnknown, OperatorResponse::Snapshot))
+                Planned::Answer(
+                    text.map_or(OperatorResponse::OutcomeUnknown, OperatorResponse::Snapshot),
+                )
             }
         };
-        FinishedJob { sender: self.sender, request: self.request, planned }
+        FinishedJob {
+            sender: self.sender,
+            request: self.request,
+            planned,
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Writes the leader's records in batches, and answers the operators who wait for one.
 //!
-//! Only one batch is committed at a time. The leader therefore knows the index of each record when it proposes it, and
-//! can use the index of an incident's first record as the incident ID (decision 1).
+//! Only one batch is committed at a time. The leader therefore knows the index of each record when
+//! it proposes it, and can use the index of an incident's first record as the incident ID (decision
+//! 1).
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -18,13 +19,15 @@ use tanist_model::exact::Minus;
 use tanist_model::ids::{IncidentId, RecordIndex, Term};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, DecidedAction, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal};
+use tanist_model::record::{
+    Body, DecidedAction, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal,
+};
 use tanist_model::time::{LogTime, Timestamp};
 
 /// How long the leader waits for the commit of a batch before it decides again.
 ///
-/// Raft reports a dropped batch, so this only matters if the report is lost. It is longer than an election, so that a
-/// slow batch is not proposed twice.
+/// Raft reports a dropped batch, so this only matters if the report is lost. It is longer than an
+/// election, so that a slow batch is not proposed twice.
 const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The records that the leader writes, from the queue to the commit.
@@ -78,16 +81,17 @@ struct QueuedRecord {
 #[derive(Debug)]
 struct WaitingOperator {
     sender: RequestSender,
-    /// The last record of the request and its index, once it is proposed. The index alone is not enough: a batch that
-    /// the leader gave up can still be committed in its place.
+    /// The last record of the request and its index, once it is proposed. The index alone is not
+    /// enough: a batch that the leader gave up can still be committed in its place.
     last_record: Option<(RecordIndex, Record)>,
     answer: OperatorResponse,
 }
 
 /// A proposed intent, which the leader decodes while the other nodes store it.
 ///
-/// The state must come from the committed bytes, because the record in memory can be more precise than they are.
-/// Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a busy machine.
+/// The state must come from the committed bytes, because the record in memory can be more precise
+/// than they are. Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a
+/// busy machine.
 #[derive(Debug)]
 struct PredecodedIntent {
     bytes: Vec<u8>,
@@ -107,11 +111,13 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the log time: the time of the newest record before this leader, plus the time since it began to lead.
+    /// Returns the log time: the time of the newest record before this leader, plus the time since
+    /// it began to lead.
     ///
-    /// The time between that record and the election is left out, so a cool-down or a request for approval can last
-    /// longer than its setting says. In return, no expiry depends on a wall clock, which can jump (invariant 12). A
-    /// plan that is approved late still has to pass the guard (invariant 3).
+    /// The time between that record and the election is left out, so a cool-down or a request for
+    /// approval can last longer than its setting says. In return, no expiry depends on a wall
+    /// clock, which can jump (invariant 12). A plan that is approved late still has to pass the
+    /// guard (invariant 3).
     pub(super) fn log_time(&self, now: Timestamp) -> LogTime {
         self.started_at.0.plus(now.since(self.started_at.1))
     }
@@ -131,10 +137,15 @@ impl RecordWriter {
 
     /// Adds a record to the next batch.
     pub(super) fn write(&mut self, incident: IncidentRef, body: Body) {
-        self.queue.push_back(QueuedRecord { incident, body, sender: None });
+        self.queue.push_back(QueuedRecord {
+            incident,
+            body,
+            sender: None,
+        });
     }
 
-    /// Adds a record to the next batch. The operator gets the answer when the last record of the request is committed.
+    /// Adds a record to the next batch. The operator gets the answer when the last record of the
+    /// request is committed.
     pub(super) fn write_for(
         &mut self,
         sender: RequestSender,
@@ -142,10 +153,22 @@ impl RecordWriter {
         body: Body,
         answer: OperatorResponse,
     ) {
-        if !self.waiting_operators.iter().any(|operator| operator.sender == sender) {
-            self.waiting_operators.push(WaitingOperator { sender, last_record: None, answer });
+        if !self
+            .waiting_operators
+            .iter()
+            .any(|operator| operator.sender == sender)
+        {
+            self.waiting_operators.push(WaitingOperator {
+                sender,
+                last_record: None,
+                answer,
+            });
         }
-        self.queue.push_back(QueuedRecord { incident, body, sender: Some(sender) });
+        self.queue.push_back(QueuedRecord {
+            incident,
+            body,
+            sender: Some(sender),
+        });
     }
 
     /// Adds a record about a requested change to the next batch.
@@ -155,30 +178,59 @@ impl RecordWriter {
 
     /// Records a new status of a change that no person has requested.
     pub(super) fn write_status(&mut self, id: ChangeId, status: ChangeStatus) {
-        self.write_change(id, ChangeRecord::StatusChanged { status, by: None, request: None });
+        self.write_change(
+            id,
+            ChangeRecord::StatusChanged {
+                status,
+                by: None,
+                request: None,
+            },
+        );
     }
 
     /// Withdraws the plans of an incident that wait for approval, except `by`, which replaces them.
     ///
     /// Plans that an operator asked for stay.
-    pub(super) fn withdraw_superseded(&mut self, state: &State, incident: IncidentRef, by: Option<PlanDigest>) {
+    pub(super) fn withdraw_superseded(
+        &mut self,
+        state: &State,
+        incident: IncidentRef,
+        by: Option<PlanDigest>,
+    ) {
         let Some(id) = incident.id() else { return };
         for (plan, pending) in &state.pending_approvals {
             if pending.incident == id
-                && !matches!(pending.plan.origin, Origin::Undo { .. } | Origin::Isolation { .. })
+                && !matches!(
+                    pending.plan.origin,
+                    Origin::Undo { .. } | Origin::Isolation { .. }
+                )
                 && Some(*plan) != by
             {
-                self.write(incident, Body::Withdrawn { plan: *plan, why: Withdrawal::Superseded { by } });
+                self.write(
+                    incident,
+                    Body::Withdrawn {
+                        plan: *plan,
+                        why: Withdrawal::Superseded { by },
+                    },
+                );
             }
         }
     }
 
-    /// Writes the policy before the first record that depends on it, so that each decision can be replayed.
+    /// Writes the policy before the first record that depends on it, so that each decision can be
+    /// replayed.
     fn write_new_policy(&mut self, context: &StepContext<'_>) {
         let is_written = |queued: &QueuedRecord| matches!(queued.body, Body::PolicyChanged { .. });
-        if context.state.policy != Some(context.policy_digest) && !self.queue.iter().any(is_written) {
-            let body = Body::PolicyChanged { settings: context.options.policy.settings() };
-            self.queue.push_front(QueuedRecord { incident: IncidentRef::None, body, sender: None });
+        if context.state.policy != Some(context.policy_digest) && !self.queue.iter().any(is_written)
+        {
+            let body = Body::PolicyChanged {
+                settings: context.options.policy.settings(),
+            };
+            self.queue.push_front(QueuedRecord {
+                incident: IncidentRef::None,
+                body,
+                sender: None,
+            });
         }
     }
 
@@ -191,21 +243,39 @@ impl RecordWriter {
         if self.queue.is_empty() {
             return;
         }
-        let readable = context.options.voters.iter().map(|node| context.observations.readable_version(*node));
-        let version = version_to_write(context.state.record_version, readable, OLDEST_RECORD_VERSION..=RECORD_VERSION);
+        let readable = context
+            .options
+            .voters
+            .iter()
+            .map(|node| context.observations.readable_version(*node));
+        let version = version_to_write(
+            context.state.record_version,
+            readable,
+            OLDEST_RECORD_VERSION..=RECORD_VERSION,
+        );
         let (mut entries, mut count, mut opened) = (Vec::new(), 0_u64, None);
         let mut plan_in_flight = !context.state.intents.is_empty();
         for queued in std::mem::take(&mut self.queue) {
             let is_intent = is_intent(&queued.body);
             if is_intent && std::mem::replace(&mut plan_in_flight, true) {
-                // Only one plan runs at a time (invariant 9). The guard knows only committed intents, so it can allow
-                // two plans in one round, although each was checked without the effects of the other. The second intent
-                // is dropped. After the outcome of the first, the leader decides again from a new snapshot.
+                // Only one plan runs at a time (invariant 9). The guard knows only committed
+                // intents, so it can allow two plans in one round, although each was checked
+                // without the effects of the other. The second intent is dropped. After the outcome
+                // of the first, the leader decides again from a new snapshot.
                 self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
-            let index = context.state.head.index.0.saturating_add(count).saturating_add(1);
-            if matches!(queued.body, Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })) {
+            let index = context
+                .state
+                .head
+                .index
+                .0
+                .saturating_add(count)
+                .saturating_add(1);
+            if matches!(
+                queued.body,
+                Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })
+            ) {
                 opened = Some(IncidentId(index));
             }
             let record = Record {
@@ -215,12 +285,19 @@ impl RecordWriter {
                 written_by: context.options.me,
                 term: self.term,
                 policy: context.policy_digest,
-                incident: if queued.incident == IncidentRef::New { opened } else { queued.incident.id() },
+                incident: if queued.incident == IncidentRef::New {
+                    opened
+                } else {
+                    queued.incident.id()
+                },
                 body: queued.body,
             };
             let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string());
             if let (Ok(bytes), true) = (&bytes, is_intent) {
-                self.intent = Some(PredecodedIntent { bytes: bytes.clone(), record: None });
+                self.intent = Some(PredecodedIntent {
+                    bytes: bytes.clone(),
+                    record: None,
+                });
             }
             match bytes.and_then(|bytes| to_entries(bytes).map_err(|error| error.to_string())) {
                 Ok(chunks) => {
@@ -239,7 +316,10 @@ impl RecordWriter {
             }
         }
         if 0 < count {
-            self.batch = Some(RecordBatch { records_left: count, proposed_at: context.now.at });
+            self.batch = Some(RecordBatch {
+                records_left: count,
+                proposed_at: context.now.at,
+            });
             self.uncommitted_since.get_or_insert(context.now.at);
             context.effects.push(Effect::Propose(entries));
         }
@@ -254,16 +334,33 @@ impl RecordWriter {
         self.batch.take_if(|batch| batch.records_left == 0);
     }
 
-    /// Answers the operators whose last record is committed. If another record took its index, the outcome is unknown.
-    pub(super) fn answer_committed(&mut self, context: &mut StepContext<'_>, index: RecordIndex, record: &Record) {
+    /// Answers the operators whose last record is committed. If another record took its index, the
+    /// outcome is unknown.
+    pub(super) fn answer_committed(
+        &mut self,
+        context: &mut StepContext<'_>,
+        index: RecordIndex,
+        record: &Record,
+    ) {
         let is_due = |operator: &mut WaitingOperator| {
-            operator.last_record.as_ref().is_some_and(|(expected, _)| *expected == index)
+            operator
+                .last_record
+                .as_ref()
+                .is_some_and(|(expected, _)| *expected == index)
         };
         let (done, replaced): (Vec<_>, Vec<_>) = self
             .waiting_operators
             .extract_if(.., is_due)
-            .partition(|operator| operator.last_record.as_ref().is_some_and(|(_, expected)| expected == record));
-        for WaitingOperator { sender, mut answer, .. } in done {
+            .partition(|operator| {
+                operator
+                    .last_record
+                    .as_ref()
+                    .is_some_and(|(_, expected)| expected == record)
+            });
+        for WaitingOperator {
+            sender, mut answer, ..
+        } in done
+        {
             match &mut answer {
                 OperatorResponse::Done { record, .. } => *record = Some(index),
                 OperatorResponse::Change(view) if view.summary.id.is_none() => {
@@ -284,23 +381,31 @@ impl RecordWriter {
         context: &mut StepContext<'_>,
         is_affected: impl Fn(RequestSender) -> bool,
     ) {
-        for operator in self.waiting_operators.extract_if(.., |operator| is_affected(operator.sender)) {
+        for operator in self
+            .waiting_operators
+            .extract_if(.., |operator| is_affected(operator.sender))
+        {
             context.answer(operator.sender, OperatorResponse::OutcomeUnknown);
         }
     }
 
     /// Returns who still waits for an answer.
     pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
-        self.waiting_operators.into_iter().map(|operator| operator.sender)
+        self.waiting_operators
+            .into_iter()
+            .map(|operator| operator.sender)
     }
 
     pub(super) fn commit_timed_out(&self, now: Timestamp) -> bool {
-        self.batch.as_ref().is_some_and(|batch| BATCH_COMMIT_TIMEOUT <= now.since(batch.proposed_at))
+        self.batch
+            .as_ref()
+            .is_some_and(|batch| BATCH_COMMIT_TIMEOUT <= now.since(batch.proposed_at))
     }
 
     /// Returns whether this leader cannot record anything, for example because its disk hangs.
     pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
-        self.uncommitted_since.is_some_and(|since| now.since(since) >= BATCH_COMMIT_TIMEOUT)
+        self.uncommitted_since
+            .is_some_and(|since| now.since(since) >= BATCH_COMMIT_TIMEOUT)
     }
 
     /// Stops waiting for the commit of the current batch.
@@ -308,7 +413,8 @@ impl RecordWriter {
         (self.batch, self.intent) = (None, None);
     }
 
-    /// Notes that Raft has refused the current batch. That is an answer, so this leader is not stuck.
+    /// Notes that Raft has refused the current batch. That is an answer, so this leader is not
+    /// stuck.
     pub(super) fn batch_dropped(&mut self) {
         self.forget_batch();
         self.uncommitted_since = None;
@@ -316,25 +422,39 @@ impl RecordWriter {
 
     /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.
     pub(super) fn decode_intent(&mut self) {
-        if let Some(intent) = self.intent.as_mut().filter(|intent| intent.record.is_none()) {
+        if let Some(intent) = self
+            .intent
+            .as_mut()
+            .filter(|intent| intent.record.is_none())
+        {
             intent.record = from_canonical_bytes(&intent.bytes).ok();
         }
     }
 
     pub(super) fn has_decoded_intent(&self) -> bool {
-        self.intent.as_ref().is_some_and(|intent| intent.record.is_some())
+        self.intent
+            .as_ref()
+            .is_some_and(|intent| intent.record.is_some())
     }
 
     /// Returns the intent that was decoded from exactly these bytes.
     pub(super) fn take_decoded_intent(&mut self, committed: &[u8]) -> Option<Record> {
-        self.intent.take_if(|intent| intent.bytes == committed)?.record
+        self.intent
+            .take_if(|intent| intent.bytes == committed)?
+            .record
     }
 }
 
-/// Returns the version of the records that the leader writes: the newest one that all nodes can read.
+/// Returns the version of the records that the leader writes: the newest one that all nodes can
+/// read.
 ///
-/// `committed` is the newest version in the log. All nodes could read it, even if one of them is down now.
-fn version_to_write(committed: u16, readable: impl Iterator<Item = u16>, supported: RangeInclusive<u16>) -> u16 {
+/// `committed` is the newest version in the log. All nodes could read it, even if one of them is
+/// down now.
+fn version_to_write(
+    committed: u16,
+    readable: impl Iterator<Item = u16>,
+    supported: RangeInclusive<u16>,
+) -> u16 {
     let common = readable.min().unwrap_or_default().max(committed);
     common.max(*supported.start()).min(*supported.end())
 }
@@ -351,11 +471,21 @@ mod tests {
 
     #[test]
     fn new_version_is_written_once_all_nodes_can_read_it() {
-        let version = |committed, readable: [u16; 3]| version_to_write(committed, readable.into_iter(), 2..=3);
+        let version = |committed, readable: [u16; 3]| {
+            version_to_write(committed, readable.into_iter(), 2..=3)
+        };
         assert_eq!(version(2, [3, 2, 3]), 2);
-        assert_eq!(version(2, [3, 0, 3]), 2, "a node is silent, and may have the old version");
+        assert_eq!(
+            version(2, [3, 0, 3]),
+            2,
+            "a node is silent, and may have the old version"
+        );
         assert_eq!(version(2, [3, 4, 3]), 3);
-        assert_eq!(version(3, [3, 0, 3]), 3, "a node that is down does not bring back the old version");
+        assert_eq!(
+            version(3, [3, 0, 3]),
+            3,
+            "a node that is down does not bring back the old version"
+        );
         assert_eq!(version(0, [0; 3]), 2, "the first record");
     }
 
@@ -373,7 +503,12 @@ mod tests {
         };
         let bytes = to_canonical_bytes(&record).unwrap();
         let mut records = RecordWriter::new(Term(2), Timestamp(0), LogTime(0));
-        let intent = || Some(PredecodedIntent { bytes: bytes.clone(), record: None });
+        let intent = || {
+            Some(PredecodedIntent {
+                bytes: bytes.clone(),
+                record: None,
+            })
+        };
         records.intent = intent();
         assert_eq!(records.take_decoded_intent(&bytes), None, "not decoded yet");
         records.intent = intent();

@@ -1,6 +1,7 @@
 //! The replicated state. Every node derives it from the committed records, and gets the same state.
 //!
-//! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the record.
+//! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the
+//! record.
 
 mod brokers;
 mod changes;
@@ -23,15 +24,16 @@ use tanist_model::demotion::{Demotions, ReplicaOrders};
 
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{
-    Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId,
+    Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex,
+    RequestId,
 };
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, DecidedAction, Decision, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION, Record, Resolution,
-    Withdrawal,
+    Body, DecidedAction, Decision, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION,
+    Record, Resolution, Withdrawal,
 };
 use tanist_model::restart::Restart;
 use tanist_model::review::{CheckedPlan, Review};
@@ -43,15 +45,16 @@ use tanist_model::topology::{PartitionSet, Topology};
 use super::event::CommittedRecord;
 pub(super) use brokers::returns_leadership;
 pub use parts::{
-    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, Restored, UnappliedEntry,
-    WithdrawnPlan,
+    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval,
+    Restored, UnappliedEntry, WithdrawnPlan,
 };
 
-/// How many operator requests are remembered to recognise a repeated one. A request is repeated within seconds, if its
-/// answer was lost.
+/// How many operator requests are remembered to recognise a repeated one. A request is repeated
+/// within seconds, if its answer was lost.
 const REQUESTS_MAX: usize = 1024;
 
-/// Failures that begin this soon after each other probably have the same cause, so people get one alert for them.
+/// Failures that begin this soon after each other probably have the same cause, so people get one
+/// alert for them.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(30);
 
 /// How many withdrawn plans are remembered, to tell an operator who approves one what replaced it.
@@ -127,14 +130,21 @@ struct StateSnapshot {
 
 /// The bytes are not a valid state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot read the state snapshot: {0}; if another node has a newer version of Tanist, upgrade this node")]
+#[error(
+    "cannot read the state snapshot: {0}; if another node has a newer version of Tanist, upgrade \
+     this node"
+)]
 pub struct SnapshotError(String);
 
 impl State {
     /// Applies a committed entry. Returns the record that it completes.
     ///
     /// A node that cannot read a record must stop, because the other nodes may have applied it.
-    pub fn apply(&mut self, index: RaftIndex, entry: &[u8]) -> Result<Option<CommittedRecord>, UnappliedEntry> {
+    pub fn apply(
+        &mut self,
+        index: RaftIndex,
+        entry: &[u8],
+    ) -> Result<Option<CommittedRecord>, UnappliedEntry> {
         self.apply_predecoded(index, entry, |_| None)
     }
 
@@ -150,11 +160,15 @@ impl State {
             return Ok(None);
         }
         let complete = self.partial_record.push_entry(entry);
-        let Some(bytes) = complete.map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))? else {
+        let Some(bytes) =
+            complete.map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))?
+        else {
             return Ok(None);
         };
         let record = decoded(&bytes).map_or_else(|| from_canonical_bytes::<Record>(&bytes), Ok);
-        let version = record.as_ref().map_or_else(|_| version_of(&bytes), |record| record.version);
+        let version = record
+            .as_ref()
+            .map_or_else(|_| version_of(&bytes), |record| record.version);
         if RECORD_VERSION < version {
             return Err(UnappliedEntry::UnsupportedVersion(index, version));
         }
@@ -168,45 +182,72 @@ impl State {
         self.last_record_at = self.last_record_at.max(record.at);
         self.drop_expired();
         self.apply_record(&record);
-        Ok(Some(CommittedRecord { raft_index: index, head: self.head, bytes, record }))
+        Ok(Some(CommittedRecord {
+            raft_index: index,
+            head: self.head,
+            bytes,
+            record,
+        }))
     }
 
-    /// Returns a function that decodes the record which this entry completes, if the record has several chunks.
+    /// Returns a function that decodes the record which this entry completes, if the record has
+    /// several chunks.
     ///
     /// A plan for 30,000 partitions has about 3 MB, which takes too long for the event loop.
-    pub(super) fn large_record(&self, entry: &[u8]) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
-        let (mut chunks, last) =
-            Assembler::is_last_chunk(entry).then(|| (self.partial_record.clone(), entry.to_vec()))?;
+    pub(super) fn large_record(
+        &self,
+        entry: &[u8],
+    ) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+        let (mut chunks, last) = Assembler::is_last_chunk(entry)
+            .then(|| (self.partial_record.clone(), entry.to_vec()))?;
         // Errors are reported when the entry is applied.
         Some(move || from_canonical_bytes(&chunks.push_entry(&last).ok()??).ok())
     }
 
     /// Encodes the state. An error is a bug: the state contains a value without a canonical form.
     pub fn encode_snapshot(&self) -> Result<Vec<u8>, CanonicalError> {
-        let partial_record = self.partial_record.to_entries().iter().map(hex::encode).collect();
-        to_canonical_bytes(&StateSnapshot { state: self.clone(), partial_record })
+        let partial_record = self
+            .partial_record
+            .to_entries()
+            .iter()
+            .map(hex::encode)
+            .collect();
+        to_canonical_bytes(&StateSnapshot {
+            state: self.clone(),
+            partial_record,
+        })
     }
 
     /// Decodes a state from the bytes of [`State::encode_snapshot`].
     ///
-    /// During an upgrade, a newer version of Tanist may have written it. Unknown fields do no harm, because only records of a
-    /// newer version change them.
+    /// During an upgrade, a newer version of Tanist may have written it. Unknown fields do no harm,
+    /// because only records of a newer version change them.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let snapshot: StateSnapshot =
             serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
         let mut state = snapshot.state;
         if RECORD_VERSION < state.record_version {
-            return Err(SnapshotError(format!("it contains records of version {}", state.record_version)));
+            return Err(SnapshotError(format!(
+                "it contains records of version {}",
+                state.record_version
+            )));
         }
         for entry in snapshot.partial_record {
             let entry = hex::decode(entry).map_err(|error| SnapshotError(error.to_string()))?;
-            state.partial_record.push_entry(&entry).map_err(|error| SnapshotError(error.to_string()))?;
+            state
+                .partial_record
+                .push_entry(&entry)
+                .map_err(|error| SnapshotError(error.to_string()))?;
         }
         Ok(state)
     }
 
     /// Returns the pauses and the records of brokers, which limit decisions.
-    pub(super) fn active_constraints(&self, is_paused_by_file: bool, now: LogTime) -> ActiveConstraints {
+    pub(super) fn active_constraints(
+        &self,
+        is_paused_by_file: bool,
+        now: LogTime,
+    ) -> ActiveConstraints {
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_file,
 
@@ -220,24 +261,39 @@ impl State {
 
     /// Returns the brokers in maintenance.
     pub fn active_maintenance(&self, now: LogTime) -> BTreeSet<BrokerId> {
-        self.maintenance.iter().filter(|(_, work)| now < work.until).map(|(id, _)| *id).collect()
+        self.maintenance
+            .iter()
+            .filter(|(_, work)| now < work.until)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
-    /// Returns for each broker the partitions that had a replica on it before an open incident, and have lost it.
+    /// Returns for each broker the partitions that had a replica on it before an open incident, and
+    /// have lost it.
     pub(super) fn lost_replicas(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
         lost_replicas_by_broker(
             topology,
-            self.original_orders.iter().map(|(id, order)| (id, order.replicas.as_slice())),
+            self.original_orders
+                .iter()
+                .map(|(id, order)| (id, order.replicas.as_slice())),
         )
     }
 
-    /// Returns whether a broker has lost a replica during an open incident, or is still copying it again.
+    /// Returns whether a broker has lost a replica during an open incident, or is still copying it
+    /// again.
     pub(super) fn lacks_replicas(&self, broker: BrokerId, topology: &Topology) -> bool {
-        self.original_orders.iter().filter(|(_, order)| order.replicas.contains(&broker)).any(|(id, order)| {
-            topology.partitions.get(id).is_some_and(|now| {
-                !now.isr.contains(&broker) && now.replicas.iter().all(|replica| order.replicas.contains(replica))
+        self.original_orders
+            .iter()
+            .filter(|(_, order)| order.replicas.contains(&broker))
+            .any(|(id, order)| {
+                topology.partitions.get(id).is_some_and(|now| {
+                    !now.isr.contains(&broker)
+                        && now
+                            .replicas
+                            .iter()
+                            .all(|replica| order.replicas.contains(replica))
+                })
             })
-        })
     }
 
     /// Returns the open incident of a broker.
@@ -250,25 +306,38 @@ impl State {
 
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
     pub(super) fn has_intent(&self, incident: IncidentId) -> bool {
-        self.intents.values().any(|intent| self.incidents_of(intent).contains(&incident))
+        self.intents
+            .values()
+            .any(|intent| self.incidents_of(intent).contains(&incident))
     }
 
     /// Returns the incident of a plan, and those of the other brokers that it replaces.
     fn incidents_of(&self, intent: &Intent) -> Vec<IncidentId> {
-        let others = intent.plan.also_failed.keys().filter_map(|broker| self.outage(*broker));
-        others.map(|outage| outage.incident).chain([intent.incident]).collect()
+        let others = intent
+            .plan
+            .also_failed
+            .keys()
+            .filter_map(|broker| self.outage(*broker));
+        others
+            .map(|outage| outage.incident)
+            .chain([intent.incident])
+            .collect()
     }
 
     /// Returns whether a request was already carried out.
     pub fn has_seen_request(&self, by: &Person, request: RequestId) -> bool {
-        self.recent_requests.iter().any(|(person, id)| person == by && *id == request)
+        self.recent_requests
+            .iter()
+            .any(|(person, id)| person == by && *id == request)
     }
 
     fn apply_record(&mut self, record: &Record) {
         match &record.body {
             Body::Initialized { cluster } => self.cluster_id = Some(cluster.clone()),
             Body::PolicyChanged { settings } => {
-                let mode = settings.get("mode").and_then(|mode| mode.trim_matches('"').parse().ok());
+                let mode = settings
+                    .get("mode")
+                    .and_then(|mode| mode.trim_matches('"').parse().ok());
                 (self.policy, self.mode) = (Some(record.policy), mode);
             }
             Body::IncidentOpened(finding) => self.open_incident(record, finding),
@@ -282,7 +351,9 @@ impl State {
                 self.update_incident(record.incident, |incident| incident.reclassify(to));
                 self.reclassify_outage(to, record.at);
             }
-            Body::BrokerChanged { broker, transition } => self.apply_transition(*broker, transition, record.at),
+            Body::BrokerChanged { broker, transition } => {
+                self.apply_transition(*broker, transition, record.at)
+            }
             Body::Decided(decision) => self.apply_decision(record, decision),
             Body::FailedOverTogether(joint) => self.update_incident(record.incident, |incident| {
                 // The outcome has the time of the plan's first broker.
@@ -300,27 +371,50 @@ impl State {
                 }
                 self.remember_request(by, *request);
             }
-            Body::Rejected { plan, by, request, .. } => {
+            Body::Rejected {
+                plan, by, request, ..
+            } => {
                 self.reject_plan(record, *plan, by);
                 self.remember_request(by, *request);
             }
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
-            Body::Paused { by, reason, request } => {
+            Body::Paused {
+                by,
+                reason,
+                request,
+            } => {
                 let (since, wall_ms) = (record.at, record.wall_ms);
-                self.operator_pause = Some(OperatorPause { by: by.clone(), reason: reason.clone(), since, wall_ms });
+                self.operator_pause = Some(OperatorPause {
+                    by: by.clone(),
+                    reason: reason.clone(),
+                    since,
+                    wall_ms,
+                });
                 self.remember_request(by, *request);
             }
             Body::Resumed { by, request } => {
                 self.operator_pause = None;
                 self.remember_request(by, *request);
             }
-            Body::MaintenanceBegan { brokers, lasts, by, reason, request } => {
+            Body::MaintenanceBegan {
+                brokers,
+                lasts,
+                by,
+                reason,
+                request,
+            } => {
                 let maintenance = new_maintenance(by, reason, *lasts, record.at, record.wall_ms);
-                self.maintenance.extend(brokers.iter().map(|broker| (*broker, maintenance.clone())));
+                self.maintenance
+                    .extend(brokers.iter().map(|broker| (*broker, maintenance.clone())));
                 self.remember_request(by, *request);
             }
-            Body::MaintenanceEnded { brokers, by, request } => {
-                self.maintenance.retain(|broker, _| !brokers.contains(broker));
+            Body::MaintenanceEnded {
+                brokers,
+                by,
+                request,
+            } => {
+                self.maintenance
+                    .retain(|broker, _| !brokers.contains(broker));
                 self.remember_request(by, *request);
             }
             Body::PauseFileChanged { node, file } if file.pauses() => {
@@ -334,13 +428,16 @@ impl State {
             }
             Body::AlertEnded { key } => {
                 self.alerts.remove(key);
-                self.closed_incidents.retain(|_, closed| closed.alert.to_string() != *key);
+                self.closed_incidents
+                    .retain(|_, closed| closed.alert.to_string() != *key);
             }
             Body::AuditLogRebuilt { node } => {
                 self.rebuilt_audit_logs.insert(*node, record.at);
             }
             Body::Review(review) => self.apply_review(record.incident, review),
-            Body::IncidentClosed { resolution } => self.close_incident(record.incident, *resolution),
+            Body::IncidentClosed { resolution } => {
+                self.close_incident(record.incident, *resolution)
+            }
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
             Body::Restart { event, by, request } => {
@@ -349,14 +446,17 @@ impl State {
                     self.remember_request(by, *request);
                 }
             }
-            Body::LeaderElected | Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
+            Body::LeaderElected
+            | Body::LeadershipTransferred { .. }
+            | Body::IntentExtended { .. } => {}
         }
     }
 
     /// Drops what has expired. Otherwise the state grows with every broker that has ever failed.
     fn drop_expired(&mut self) {
         let now = self.last_record_at;
-        self.maintenance.retain(|_, maintenance| now < maintenance.until);
+        self.maintenance
+            .retain(|_, maintenance| now < maintenance.until);
         self.drop_empty_broker_records(now);
     }
 
@@ -365,10 +465,15 @@ impl State {
         if let Some(change) = change.filter(|change| change.steps_done == 0) {
             change.review = Some(Box::new(review.clone()));
         }
-        // A failback takes back what such a failover has done. It waits for a person only if a fact speaks against the
-        // failover, too.
-        let is_broken_by_failover = review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
-        let doubts = if is_broken_by_failover { review.cites_doubt() } else { review.outcome().holds() };
+        // A failback takes back what such a failover has done. It waits for a person only if a fact
+        // speaks against the failover, too.
+        let is_broken_by_failover =
+            review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
+        let doubts = if is_broken_by_failover {
+            review.cites_doubt()
+        } else {
+            review.outcome().holds()
+        };
         self.update_incident(incident, |incident| {
             incident.doubted |= doubts;
             if is_broken_by_failover {
@@ -382,16 +487,22 @@ impl State {
         let id = IncidentId(self.head.index.0);
         let previous = self.incidents.values().next_back();
         let previous = previous.filter(|previous| {
-            let answers_again =
-                previous.finding.kind.is_failure() && finding.kind.is_failure() && finding.unreachable_brokers <= 1;
+            let answers_again = previous.finding.kind.is_failure()
+                && finding.kind.is_failure()
+                && finding.unreachable_brokers <= 1;
             !answers_again && record.at.since(previous.opened_at) < SAME_ALERT_WITHIN
         });
         let last = self.closed_incidents.remove(&finding.broker);
 
-        // Failures that begin together share an alert, even if the broker still has one from an earlier failure.
-        let alert = previous.map(|previous| previous.alert).or(last.as_ref().map(|last| last.alert)).unwrap_or(id);
+        // Failures that begin together share an alert, even if the broker still has one from an
+        // earlier failure.
+        let alert = previous
+            .map(|previous| previous.alert)
+            .or(last.as_ref().map(|last| last.alert))
+            .unwrap_or(id);
         let earlier_failures = last.map(|last| last.failures).unwrap_or_default();
-        self.incidents.insert(id, Incident::new(record, finding, alert, earlier_failures));
+        self.incidents
+            .insert(id, Incident::new(record, finding, alert, earlier_failures));
         self.begin_outage(id, finding, record.at);
     }
 
@@ -403,16 +514,43 @@ impl State {
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
         self.note_finding_of(decision, record.at);
-        if matches!(decision.verdict, DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }) {
-            self.withdrawn_plans.retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
+        if matches!(
+            decision.verdict,
+            DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }
+        ) {
+            self.withdrawn_plans
+                .retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
-        match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
-            (DecidedAction::Act { cool_down_until, .. }, Some((plan, digest)), Some(incident)) => {
+        match (
+            &decision.verdict,
+            decision.plan.as_ref().zip(decision.plan_digest),
+            record.incident,
+        ) {
+            (
+                DecidedAction::Act {
+                    cool_down_until, ..
+                },
+                Some((plan, digest)),
+                Some(incident),
+            ) => {
                 let (term, node) = (record.term, record.written_by);
-                let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
+                let intent = Intent {
+                    incident,
+                    plan: plan.clone(),
+                    term,
+                    node,
+                    record: self.head.index,
+                };
                 self.apply_intent(intent, digest, &decision.snapshot, *cool_down_until);
             }
-            (DecidedAction::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
+            (
+                DecidedAction::AwaitApproval {
+                    expires_at,
+                    approvals_needed,
+                },
+                Some((plan, digest)),
+                Some(incident),
+            ) => {
                 let pending = PendingApproval {
                     incident,
                     plan: plan.clone(),
@@ -435,7 +573,13 @@ impl State {
         }
     }
 
-    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, snapshot: &Snapshot, cool_down_until: LogTime) {
+    fn apply_intent(
+        &mut self,
+        intent: Intent,
+        digest: PlanDigest,
+        snapshot: &Snapshot,
+        cool_down_until: LogTime,
+    ) {
         self.hold_change(Some(intent.incident), None);
         self.pending_approvals.remove(&digest);
 
@@ -455,7 +599,9 @@ impl State {
     }
 
     fn close_intent(&mut self, at: LogTime, outcome: &Outcome) {
-        let Some(intent) = self.intents.remove(&outcome.plan) else { return };
+        let Some(intent) = self.intents.remove(&outcome.plan) else {
+            return;
+        };
         let plan = &intent.plan;
         if let Origin::Change { change, stage, .. } = plan.origin {
             return self.finish_change_step(at, change, stage, plan, outcome);
@@ -472,31 +618,54 @@ impl State {
     }
 
     fn close_incident(&mut self, id: Option<IncidentId>, resolution: Resolution) {
-        let Some((id, incident)) = id.and_then(|id| self.incidents.remove_entry(&id)) else { return };
+        let Some((id, incident)) = id.and_then(|id| self.incidents.remove_entry(&id)) else {
+            return;
+        };
         let broker = incident.finding.broker;
 
         if self.alerts.contains_key(&incident.alert.to_string()) {
-            self.closed_incidents
-                .insert(broker, ClosedIncident { alert: incident.alert, failures: incident.failures() });
+            self.closed_incidents.insert(
+                broker,
+                ClosedIncident {
+                    alert: incident.alert,
+                    failures: incident.failures(),
+                },
+            );
         }
-        self.pending_approvals.retain(|_, pending| pending.incident != id);
+        self.pending_approvals
+            .retain(|_, pending| pending.incident != id);
         self.end_outage(broker, resolution);
     }
 
-    /// Returns the plan that waits for an approval and answers an incident. It can be the plan for a whole rack.
-    pub(super) fn pending_plan_for(&self, id: IncidentId) -> Option<(&PlanDigest, &PendingApproval)> {
+    /// Returns the plan that waits for an approval and answers an incident. It can be the plan for
+    /// a whole rack.
+    pub(super) fn pending_plan_for(
+        &self,
+        id: IncidentId,
+    ) -> Option<(&PlanDigest, &PendingApproval)> {
         let broker = self.broker_of(id);
         self.pending_approvals.iter().find(|(_, pending)| {
-            pending.incident == id || pending.plan.failed_brokers().any(|(failed, _)| Some(failed) == broker)
+            pending.incident == id
+                || pending
+                    .plan
+                    .failed_brokers()
+                    .any(|(failed, _)| Some(failed) == broker)
         })
     }
 
     fn reject_plan(&mut self, record: &Record, digest: PlanDigest, by: &Person) {
         let rejected = self.pending_approvals.remove(&digest);
-        for (broker, kind) in rejected.iter().flat_map(|pending| pending.plan.failed_brokers()) {
+        for (broker, kind) in rejected
+            .iter()
+            .flat_map(|pending| pending.plan.failed_brokers())
+        {
             // The person was asked whether the producers have just stopped.
             if kind == FindingKind::ClientWritesStopped {
-                self.apply_transition(broker, &Transition::Cleared(Proof::PersonAgrees(by.clone())), record.at);
+                self.apply_transition(
+                    broker,
+                    &Transition::Cleared(Proof::PersonAgrees(by.clone())),
+                    record.at,
+                );
             }
         }
         self.update_incident(record.incident, |incident| {
@@ -505,8 +674,16 @@ impl State {
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {
-        let Some(PendingApproval { plan, incident, .. }) = self.pending_approvals.remove(digest) else { return };
-        self.withdrawn_plans.push_back(WithdrawnPlan { digest: *digest, plan, incident, reason: why.clone() });
+        let Some(PendingApproval { plan, incident, .. }) = self.pending_approvals.remove(digest)
+        else {
+            return;
+        };
+        self.withdrawn_plans.push_back(WithdrawnPlan {
+            digest: *digest,
+            plan,
+            incident,
+            reason: why.clone(),
+        });
         while WITHDRAWN_PLANS_MAX < self.withdrawn_plans.len() {
             self.withdrawn_plans.pop_front();
         }
@@ -521,9 +698,21 @@ impl State {
 }
 
 /// Returns a maintenance that begins at this time.
-pub(super) fn new_maintenance(by: &Person, reason: &str, lasts: Duration, at: LogTime, wall_ms: u64) -> Maintenance {
-    let until_wall_ms = wall_ms.saturating_add(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
-    Maintenance { by: by.clone(), reason: reason.to_owned(), until: at.plus(lasts), until_wall_ms }
+pub(super) fn new_maintenance(
+    by: &Person,
+    reason: &str,
+    lasts: Duration,
+    at: LogTime,
+    wall_ms: u64,
+) -> Maintenance {
+    let until_wall_ms =
+        wall_ms.saturating_add(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+    Maintenance {
+        by: by.clone(),
+        reason: reason.to_owned(),
+        until: at.plus(lasts),
+        until_wall_ms,
+    }
 }
 
 /// Returns the version of a record that this build may not be able to read. 0 if there is none.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tanist_model::observation::LocalHealthSample;
 use tanist_model::time::Timestamp;
 
-/// Measures the timer lag and the disk of this node. The controller learns the result with each tick.
+/// Measures the timer lag and the disk of this node. The controller learns the result with each
+/// tick.
 #[derive(Debug, Default)]
 pub struct LocalTimings {
     /// When the next tick is due.
@@ -17,7 +18,10 @@ pub struct LocalTimings {
 impl LocalTimings {
     /// Starts to measure. The first tick is due after one interval.
     pub fn starting_at(now: Timestamp) -> Self {
-        Self { tick_due_at: now.plus(TICK_INTERVAL), slowest_sync: Duration::ZERO }
+        Self {
+            tick_due_at: now.plus(TICK_INTERVAL),
+            slowest_sync: Duration::ZERO,
+        }
     }
 
     /// Notes how long a sync to disk took.
@@ -36,7 +40,8 @@ impl LocalTimings {
     }
 }
 
-/// How often the controller gets a tick. This delays the detection of a silent broker by at most a twentieth.
+/// How often the controller gets a tick. This delays the detection of a silent broker by at most a
+/// twentieth.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
@@ -49,7 +54,12 @@ mod tests {
 
     /// Returns the highest health score after one sync to disk, and the score after 10 s.
     fn health_score_after_sync(took: Duration) -> (u8, u8) {
-        let mut tracker = BrokerTracker::new(NodeId(1), &Policy::default(), Listener("CLIENTS".into()), [].into());
+        let mut tracker = BrokerTracker::new(
+            NodeId(1),
+            &Policy::default(),
+            Listener("CLIENTS".into()),
+            [].into(),
+        );
         let mut now = Timestamp(1_000_000);
         let mut timings = LocalTimings::starting_at(now);
         let mut highest = 0;

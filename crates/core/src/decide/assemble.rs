@@ -1,6 +1,7 @@
 //! Combines the nodes' reports and the leader's own readings into one snapshot.
 //!
-//! All durations are rounded to milliseconds, so that a record contains exactly what the decision was based on.
+//! All durations are rounded to milliseconds, so that a record contains exactly what the decision
+//! was based on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,11 +13,14 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
-use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
+use tanist_model::snapshot::{
+    ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
+};
 use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::topology::{PartitionSet, Topology};
 
-/// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy machine.
+/// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
+/// machine.
 const PORTS_OPEN_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy)]
@@ -35,20 +39,34 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         .reports
         .iter()
         .filter(|(node, _)| inputs.voters.contains(node))
-        .map(|(node, (arrived, report))| (*node, received_report(*node, inputs.now.since(*arrived), report)))
+        .map(|(node, (arrived, report))| {
+            (
+                *node,
+                received_report(*node, inputs.now.since(*arrived), report),
+            )
+        })
         .collect();
     let readings = inputs.readings;
     let topology = readings.topology.as_ref();
-    let controller = readings.controller.filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
+    let controller = readings
+        .controller
+        .filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
     let mut snapshot = Snapshot {
         taken_at: inputs.log_time,
         taken_by: inputs.taken_by,
         controller: controller.map(|(id, _)| id),
         reports,
         voters: inputs.voters.clone(),
-        topology: topology.map_or_else(|| Arc::new(Topology::default()), |current| Arc::clone(&current.topology)),
-        topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| inputs.now.since(current.confirmed_at))),
-        topology_sources: topology.map(|current| current.sources.clone()).unwrap_or_default(),
+        topology: topology.map_or_else(
+            || Arc::new(Topology::default()),
+            |current| Arc::clone(&current.topology),
+        ),
+        topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| {
+            inputs.now.since(current.confirmed_at)
+        })),
+        topology_sources: topology
+            .map(|current| current.sources.clone())
+            .unwrap_or_default(),
         loads: loads(readings),
         log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
         records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
@@ -71,13 +89,19 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
 /// Removes the votes about writes that have stopped on purpose, according to a person.
 fn drop_accepted_stops(snapshot: &mut Snapshot) {
     for (broker, record) in &snapshot.constraints.brokers {
-        let Some(accepted_at) = record.stopped_writes_accepted_at else { continue };
+        let Some(accepted_at) = record.stopped_writes_accepted_at else {
+            continue;
+        };
         let accepted_for = snapshot.taken_at.since(accepted_at);
 
-        for seen in snapshot.reports.values_mut().filter_map(|received| received.report.brokers.get_mut(broker)) {
-            let accepted = seen
-                .gray_failure
-                .take_if(|gray| gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for);
+        for seen in snapshot
+            .reports
+            .values_mut()
+            .filter_map(|received| received.report.brokers.get_mut(broker))
+        {
+            let accepted = seen.gray_failure.take_if(|gray| {
+                gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for
+            });
             if accepted.is_some() {
                 seen.healthy_for = Some(accepted_for);
             }
@@ -90,7 +114,11 @@ fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedRepo
     for observation in report.brokers.values_mut() {
         round_to_ms(observation);
     }
-    ReceivedReport { node, age: truncate_to_ms(age), report }
+    ReceivedReport {
+        node,
+        age: truncate_to_ms(age),
+        report,
+    }
 }
 
 fn round_to_ms(observation: &mut BrokerObservation) {
@@ -102,17 +130,27 @@ fn round_to_ms(observation: &mut BrokerObservation) {
 
 fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
     let mut stalled: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
-    for waiting in readings.partitions_that_wait().filter(|waiting| waiting.are_behind) {
+    for waiting in readings
+        .partitions_that_wait()
+        .filter(|waiting| waiting.are_behind)
+    {
         for follower in waiting.followers {
             stalled.entry(follower).or_default().push(waiting.id);
         }
     }
 
-    stalled.into_iter().map(|(follower, ids)| (follower, ids.into_iter().collect())).collect()
+    stalled
+        .into_iter()
+        .map(|(follower, ids)| (follower, ids.into_iter().collect()))
+        .collect()
 }
 
 fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
-    let mut loads = readings.topology.as_ref().map(|topology| (*topology.loads).clone()).unwrap_or_default();
+    let mut loads = readings
+        .topology
+        .as_ref()
+        .map(|topology| (*topology.loads).clone())
+        .unwrap_or_default();
     for (broker, (bytes, bytes_in)) in &readings.disk_usage {
         if let Some(load) = loads.get_mut(broker) {
             (load.bytes, load.bytes_in_per_sec) = (Some(*bytes), *bytes_in);
@@ -122,7 +160,10 @@ fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
 }
 
 fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet>> {
-    let registered = readings.topology.iter().flat_map(|topology| topology.topology.brokers.keys());
+    let registered = readings
+        .topology
+        .iter()
+        .flat_map(|topology| topology.topology.brokers.keys());
     let known = |broker: &BrokerId| match readings.log_dirs.get(broker) {
         Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
         None => Some((*broker, Arc::default())),
@@ -131,8 +172,14 @@ fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet
 }
 
 fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
-    let brokers = readings.topology.iter().flat_map(|topology| topology.topology.brokers.keys());
-    brokers.filter_map(|broker| readings.releases.get(broker).copied()).filter(|release| !release.is_tested()).collect()
+    let brokers = readings
+        .topology
+        .iter()
+        .flat_map(|topology| topology.topology.brokers.keys());
+    brokers
+        .filter_map(|broker| readings.releases.get(broker).copied())
+        .filter(|release| !release.is_tested())
+        .collect()
 }
 
 fn just_unfenced(readings: &Readings, now: Timestamp) -> BTreeSet<BrokerId> {
@@ -145,37 +192,69 @@ fn just_unfenced(readings: &Readings, now: Timestamp) -> BTreeSet<BrokerId> {
 }
 
 fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {
-    readings.log_dirs.iter().filter(|(_, dirs)| dirs.all_cordoned()).map(|(broker, _)| *broker).collect()
+    readings
+        .log_dirs
+        .iter()
+        .filter(|(_, dirs)| dirs.all_cordoned())
+        .map(|(broker, _)| *broker)
+        .collect()
 }
 
-fn missing(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> BTreeSet<MissingData> {
+fn missing(
+    snapshot: &Snapshot,
+    inputs: &SnapshotInputs<'_>,
+    policy: &Policy,
+) -> BTreeSet<MissingData> {
     let mut missing = BTreeSet::new();
     for node in &snapshot.voters {
-        let recent = snapshot.reports.get(node).is_some_and(|received| received.age <= policy.limits.report_age_max);
+        let recent = snapshot
+            .reports
+            .get(node)
+            .is_some_and(|received| received.age <= policy.limits.report_age_max);
         if !recent {
             missing.insert(MissingData::Report(*node));
         }
     }
-    if inputs.readings.topology.is_none() || policy.limits.topology_age_max < snapshot.topology_age {
+    if inputs.readings.topology.is_none() || policy.limits.topology_age_max < snapshot.topology_age
+    {
         missing.insert(MissingData::Topology);
     }
     let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
     for broker in snapshot.topology.brokers.keys() {
-        let holds = snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
+        let holds = snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| 0 < load.replicas);
         if holds && !answered.contains(broker) {
             missing.insert(MissingData::LogEnds(*broker));
         }
     }
-    if snapshot.topology.topics.values().any(|topic| topic.min_isr.is_none()) {
+    if snapshot
+        .topology
+        .topics
+        .values()
+        .any(|topic| topic.min_isr.is_none())
+    {
         missing.insert(MissingData::MinIsr);
     }
     if snapshot.controller.is_none() {
         missing.insert(MissingData::Controller);
-        // DescribeQuorum names the active controller. If no answer does, this node cannot read the metadata lag either.
-        if !inputs.readings.probe_errors.contains_key(&ProbeKind::Quorum) {
+        // DescribeQuorum names the active controller. If no answer does, this node cannot read the
+        // metadata lag either.
+        if !inputs
+            .readings
+            .probe_errors
+            .contains_key(&ProbeKind::Quorum)
+        {
             missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
         }
     }
-    missing.extend(inputs.readings.probe_errors.iter().map(|(probe, (_, error))| MissingData::Probe(*probe, *error)));
+    missing.extend(
+        inputs
+            .readings
+            .probe_errors
+            .iter()
+            .map(|(probe, (_, error))| MissingData::Probe(*probe, *error)),
+    );
     missing
 }

@@ -1,10 +1,11 @@
 //! Spreads leaders and replicas evenly over the brokers.
 //!
-//! This is a local search in whole numbers, so the same input gives the same moves on every node. [`balance_leaders`]
-//! copies no data. [`balance_replicas`] also moves replicas. [`place_replicas`] chooses brokers for new replicas.
+//! This is a local search in whole numbers, so the same input gives the same moves on every node.
+//! [`balance_leaders`] copies no data. [`balance_replicas`] also moves replicas. [`place_replicas`]
+//! chooses brokers for new replicas.
 //!
-//! Each move concerns another partition, and none needs the space that another one frees. So the first moves of a plan
-//! are a valid plan too, and moves can run at the same time.
+//! Each move concerns another partition, and none needs the space that another one frees. So the
+//! first moves of a plan are a valid plan too, and moves can run at the same time.
 
 mod place;
 mod relieve;
@@ -68,19 +69,23 @@ pub struct BalanceLimits {
 
 impl Default for BalanceLimits {
     fn default() -> Self {
-        Self { copied_bytes_max: u64::MAX, disk_percent_max: 80 }
+        Self {
+            copied_bytes_max: u64::MAX,
+            disk_percent_max: 80,
+        }
     }
 }
 
 /// The moves, and what they change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Balance {
-    /// Repairs come first, then the most useful moves. Empty if the cluster would improve by less than 1 %.
+    /// Repairs come first, then the most useful moves. Empty if the cluster would improve by less
+    /// than 1 %.
     pub moves: Vec<ReplicaMove>,
     /// Goals for which all brokers have little load are missing.
     pub goals: Vec<GoalProgress>,
-    /// Partitions that are too large for any broker. Only producers can fix this, for example with more partitions or
-    /// other keys.
+    /// Partitions that are too large for any broker. Only producers can fix this, for example with
+    /// more partitions or other keys.
     pub oversized: Vec<OversizedPartition>,
 }
 
@@ -126,9 +131,15 @@ pub struct OversizedPartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Placement {
     /// New partitions with the load that is expected. Their replicas are ignored.
-    NewPartitions { partitions: Vec<PlacedPartition>, replication_factor: usize },
+    NewPartitions {
+        partitions: Vec<PlacedPartition>,
+        replication_factor: usize,
+    },
     /// Adds or removes replicas.
-    ReplicationFactor { partitions: BTreeSet<PartitionId>, replication_factor: usize },
+    ReplicationFactor {
+        partitions: BTreeSet<PartitionId>,
+        replication_factor: usize,
+    },
     /// Moves all replicas away from a broker.
     Drain { broker: BrokerId },
 }
@@ -136,7 +147,11 @@ pub enum Placement {
 /// Why replicas cannot be placed. The lists contain all partitions that are affected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlacementRefusal {
-    TooFewBrokers { partition: PartitionId, replication_factor: usize, brokers: usize },
+    TooFewBrokers {
+        partition: PartitionId,
+        replication_factor: usize,
+        brokers: usize,
+    },
     TooLittleDisk(Vec<PartitionId>),
     FewerRacks(Vec<PartitionId>),
     NotMovable(Vec<PartitionId>),
@@ -163,6 +178,8 @@ pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balan
 
 impl Balance {
     pub fn copied_bytes(&self) -> u64 {
-        self.moves.iter().fold(0, |sum, moved| sum.saturating_add(moved.copied_bytes))
+        self.moves
+            .iter()
+            .fold(0, |sum, moved| sum.saturating_add(moved.copied_bytes))
     }
 }

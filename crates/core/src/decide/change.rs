@@ -1,7 +1,7 @@
 //! Plans the changes that people request, and says what a running change does next.
 //!
-//! Each kind of request has a file that finds the wanted state: replicas for each partition, or values of settings.
-//! [`copy`] turns new replicas into steps and calculates what they cost.
+//! Each kind of request has a file that finds the wanted state: replicas for each partition, or
+//! values of settings. [`copy`] turns new replicas into steps and calculates what they cost.
 
 mod advice;
 mod cluster;
@@ -38,8 +38,8 @@ use super::count;
 use super::policy::Policy;
 use super::readings::Readings;
 use tanist_model::change::{
-    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, ReplicaChange,
-    SettingChange,
+    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+    ReplicaChange, SettingChange,
 };
 use tanist_model::demotion::ReplicaOrders;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -50,11 +50,12 @@ use tanist_model::topology::{PartitionSet, Topic};
 /// Above this share of used space, a disk is too full for more replicas.
 const DISK_PERCENT_MAX: u8 = 85;
 
-/// A plan for this many partitions has 3 MB. Every node keeps the plans of the last changes in its replicated state, which
-/// must fit into a Raft snapshot of 16 MiB.
+/// A plan for this many partitions has 3 MB. Every node keeps the plans of the last changes in its
+/// replicated state, which must fit into a Raft snapshot of 16 MiB.
 const MOVED_PARTITIONS_MAX: usize = 20_000;
 
-/// This much may still be copied to a disk that is too full, if it has ten times as much free space.
+/// This much may still be copied to a disk that is too full, if it has ten times as much free
+/// space.
 const SMALL_COPY_BYTES: u64 = 100_000_000;
 
 /// The brokers that are out of service for a while.
@@ -74,8 +75,8 @@ pub struct PlannedWork {
 
 /// Plans a request, or returns why that is not possible.
 ///
-/// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know which brokers are
-/// drained.
+/// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know
+/// which brokers are drained.
 pub fn plan_change(
     request: &ChangeRequest,
     readings: &Readings,
@@ -83,24 +84,42 @@ pub fn plan_change(
     work: &PlannedWork,
     policy: &Policy,
 ) -> Result<ChangePlan, ChangeRefusal> {
-    let planner = Planner { request, cluster: Cluster::new(readings, past)?.during(work), past, policy };
+    let planner = Planner {
+        request,
+        cluster: Cluster::new(readings, past)?.during(work),
+        past,
+        policy,
+    };
     match request {
-        ChangeRequest::Replicas { topic, count, internal } => planner.set_replication_factor(topic, *count, *internal),
+        ChangeRequest::Replicas {
+            topic,
+            count,
+            internal,
+        } => planner.set_replication_factor(topic, *count, *internal),
         ChangeRequest::Partitions { topic, count } => planner.add_partitions(topic, *count),
-        ChangeRequest::Setting { topic, name, value, internal } => {
-            planner.change_setting(topic, name, value.as_deref(), *internal)
-        }
+        ChangeRequest::Setting {
+            topic,
+            name,
+            value,
+            internal,
+        } => planner.change_setting(topic, name, value.as_deref(), *internal),
         ChangeRequest::Drain { broker } => planner.drain(*broker),
         ChangeRequest::Return { broker } => planner.return_replicas(*broker),
         ChangeRequest::Demote { brokers, .. } => planner.demote(brokers),
         ChangeRequest::Promote { brokers } => planner.promote(brokers),
         ChangeRequest::Balance { what, bytes_max } => planner.balance(*what, *bytes_max),
-        ChangeRequest::Create { topic, partitions, profile } => planner.create_topic(topic, *partitions, *profile),
+        ChangeRequest::Create {
+            topic,
+            partitions,
+            profile,
+        } => planner.create_topic(topic, *partitions, *profile),
         ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
         ChangeRequest::Undo { change } => planner.undo(*change),
-        ChangeRequest::BrokerSetting { broker, name, value } => {
-            planner.change_broker_setting(*broker, name, value.as_deref())
-        }
+        ChangeRequest::BrokerSetting {
+            broker,
+            name,
+            value,
+        } => planner.change_broker_setting(*broker, name, value.as_deref()),
         // `plan_tanist_change` plans these.
         ChangeRequest::TanistSetting { .. } => Err(ChangeRefusal::NothingToChange),
     }
@@ -118,16 +137,27 @@ impl Planner<'_> {
     /// Returns a plan for steps that copy nothing.
     fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
         let (request, preview) = (self.request.clone(), ChangePreview::default());
-        ChangePlan { request, risk, steps, finally: None, preview, warnings }
+        ChangePlan {
+            request,
+            risk,
+            steps,
+            finally: None,
+            preview,
+            warnings,
+        }
     }
 
     /// Chooses brokers for replicas.
     fn place(&self, placement: &Placement) -> Result<Balance, PlacementRefusal> {
-        place_replicas(&self.cluster.balance_input(self.policy), placement, &Cluster::limits(u64::MAX))
+        place_replicas(
+            &self.cluster.balance_input(self.policy),
+            placement,
+            &Cluster::limits(u64::MAX),
+        )
     }
 
-    /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many replicas, and the highest
-    /// possible replication factor.
+    /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many
+    /// replicas, and the highest possible replication factor.
     fn no_place(
         &self,
         why: PlacementRefusal,
@@ -135,7 +165,11 @@ impl Planner<'_> {
     ) -> ChangeRefusal {
         let excluded = self.cluster.excluded.clone();
         match why {
-            PlacementRefusal::TooFewBrokers { partition: PartitionId { topic, .. }, replication_factor, brokers } => {
+            PlacementRefusal::TooFewBrokers {
+                partition: PartitionId { topic, .. },
+                replication_factor,
+                brokers,
+            } => {
                 let available = factor(brokers);
                 ChangeRefusal::TooFewBrokers {
                     topic: self.topic_name(topic),
@@ -145,13 +179,17 @@ impl Planner<'_> {
                     nearest: nearest(topic, available).map(Box::new),
                 }
             }
-            PlacementRefusal::TooLittleDisk(partitions) => {
-                ChangeRefusal::TooLittleDisk { partitions: self.named(partitions), excluded }
-            }
-            PlacementRefusal::FewerRacks(partitions) => {
-                ChangeRefusal::FewerRacks { partitions: self.named(partitions), excluded }
-            }
-            PlacementRefusal::NotMovable(partitions) => ChangeRefusal::Unhealthy { partitions: self.named(partitions) },
+            PlacementRefusal::TooLittleDisk(partitions) => ChangeRefusal::TooLittleDisk {
+                partitions: self.named(partitions),
+                excluded,
+            },
+            PlacementRefusal::FewerRacks(partitions) => ChangeRefusal::FewerRacks {
+                partitions: self.named(partitions),
+                excluded,
+            },
+            PlacementRefusal::NotMovable(partitions) => ChangeRefusal::Unhealthy {
+                partitions: self.named(partitions),
+            },
         }
     }
 
@@ -159,7 +197,10 @@ impl Planner<'_> {
     fn named(&self, partitions: impl IntoIterator<Item = PartitionId>) -> NamedPartitions {
         let mut named = NamedPartitions::new();
         for partition in partitions {
-            named.entry(self.topic_name(partition.topic)).or_default().insert(partition.number);
+            named
+                .entry(self.topic_name(partition.topic))
+                .or_default()
+                .insert(partition.number);
         }
         named
     }
@@ -168,13 +209,20 @@ impl Planner<'_> {
         match self.request {
             // Kafka does not know this topic yet.
             ChangeRequest::Create { topic, .. } => topic.text().to_owned(),
-            _ => self.cluster.topology.topics.get(&id).map_or_else(|| id.to_string(), |topic| topic.name.clone()),
+            _ => self
+                .cluster
+                .topology
+                .topics
+                .get(&id)
+                .map_or_else(|| id.to_string(), |topic| topic.name.clone()),
         }
     }
 }
 
 /// Returns the settings that these steps change.
-fn setting_changes<'a>(steps: impl IntoIterator<Item = &'a ChangeStep>) -> impl Iterator<Item = &'a SettingChange> {
+fn setting_changes<'a>(
+    steps: impl IntoIterator<Item = &'a ChangeStep>,
+) -> impl Iterator<Item = &'a SettingChange> {
     steps.into_iter().flat_map(|step| match step {
         ChangeStep::ChangeSettings { settings } => settings.as_slice(),
         _ => &[],
@@ -184,7 +232,9 @@ fn setting_changes<'a>(steps: impl IntoIterator<Item = &'a ChangeStep>) -> impl 
 /// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
 pub fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
     plan.steps.iter().flat_map(|step| match step {
-        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+            partitions.as_slice()
+        }
         _ => &[],
     })
 }

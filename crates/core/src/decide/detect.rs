@@ -1,8 +1,8 @@
 //! Detection: finds out from a snapshot what is wrong with each broker.
 //!
-//! The first matching rule in `FINDING_RULES` names the finding. If a broker seems unreachable but no rule matches
-//! yet, for example because there is no majority or no fresh metadata, there is no finding until
-//! [`INCONCLUSIVE_AFTER`] has passed.
+//! The first matching rule in `FINDING_RULES` names the finding. If a broker seems unreachable but
+//! no rule matches yet, for example because there is no majority or no fresh metadata, there is no
+//! finding until [`INCONCLUSIVE_AFTER`] has passed.
 
 #[cfg(test)]
 mod tests;
@@ -29,8 +29,8 @@ struct BrokerEvidence {
     is_caught_up: bool,
     load: BrokerLoad,
     broker_state: BrokerState,
-    /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown. Also `true` once
-    /// [`INCONCLUSIVE_AFTER`] has passed.
+    /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
+    /// Also `true` once [`INCONCLUSIVE_AFTER`] has passed.
     is_topology_recent: bool,
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
@@ -41,21 +41,23 @@ struct BrokerEvidence {
 
 /// Kafka never fences a broker this soon after its last heartbeat.
 ///
-/// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older metadata first made
-/// it look crashed. Before Kafka 4.0, brokers learn of a change up to half a second late.
+/// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older
+/// metadata first made it look crashed. Before Kafka 4.0, brokers learn of a change up to half a
+/// second late.
 const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
 
 /// A broker that has fetched this many metadata records in time has run for some seconds.
 const RUNNING_RECORDS_MIN: u32 = 6;
 
-/// A broker that answered this long after a failure had worked again. Shortly after a failure, some nodes may still get
-/// answers.
+/// A broker that answered this long after a failure had worked again. Shortly after a failure, some
+/// nodes may still get answers.
 const WORKED_AGAIN_MIN: Duration = Duration::from_secs(3);
 
 /// A broker that pauses this often within some minutes will probably do so again.
 const LONG_PAUSES_MIN: u32 = 3;
 
-/// How many records a broker that still answers must lag behind. Kafka writes at least two a second.
+/// How many records a broker that still answers must lag behind. Kafka writes at least two a
+/// second.
 const LAG_RECORDS_MIN: u64 = 4;
 
 /// After this time, Tanist reports that its nodes disagree about a broker or cannot judge it.
@@ -68,33 +70,70 @@ struct FindingRule {
 
 /// The rules, in the order in which they are tried.
 ///
-/// A broker that is starting or has shut down refuses connections too, so it can also match the rule of a failure. Its
-/// rules come first, or a rolling restart would look like a series of failures. The two rules that only report doubt
-/// come last.
+/// A broker that is starting or has shut down refuses connections too, so it can also match the
+/// rule of a failure. Its rules come first, or a rolling restart would look like a series of
+/// failures. The two rules that only report doubt come last.
 const FINDING_RULES: &[FindingRule] = &[
-    FindingRule { kind: FindingKind::BrokerRecovering, matches: is_recovering },
-    FindingRule { kind: FindingKind::BrokerShutDown, matches: is_shut_down },
-    FindingRule { kind: FindingKind::LeaderUnreachable, matches: is_leader_unreachable },
-    FindingRule { kind: FindingKind::BrokerCrashed, matches: is_crashed },
-    FindingRule { kind: FindingKind::BrokerUnresponsive, matches: is_unresponsive },
-    FindingRule { kind: FindingKind::ClientListenerUnreachable, matches: is_client_listener_unreachable },
-    FindingRule { kind: FindingKind::DiskStalled, matches: |evidence| evidence.shows(FindingKind::DiskStalled) },
+    FindingRule {
+        kind: FindingKind::BrokerRecovering,
+        matches: is_recovering,
+    },
+    FindingRule {
+        kind: FindingKind::BrokerShutDown,
+        matches: is_shut_down,
+    },
+    FindingRule {
+        kind: FindingKind::LeaderUnreachable,
+        matches: is_leader_unreachable,
+    },
+    FindingRule {
+        kind: FindingKind::BrokerCrashed,
+        matches: is_crashed,
+    },
+    FindingRule {
+        kind: FindingKind::BrokerUnresponsive,
+        matches: is_unresponsive,
+    },
+    FindingRule {
+        kind: FindingKind::ClientListenerUnreachable,
+        matches: is_client_listener_unreachable,
+    },
+    FindingRule {
+        kind: FindingKind::DiskStalled,
+        matches: |evidence| evidence.shows(FindingKind::DiskStalled),
+    },
     FindingRule {
         kind: FindingKind::FollowersCutOff,
         matches: |evidence| evidence.shows(FindingKind::FollowersCutOff),
     },
-    FindingRule { kind: FindingKind::SlowFollower, matches: |evidence| evidence.shows(FindingKind::SlowFollower) },
+    FindingRule {
+        kind: FindingKind::SlowFollower,
+        matches: |evidence| evidence.shows(FindingKind::SlowFollower),
+    },
     FindingRule {
         kind: FindingKind::ClientWritesStopped,
         matches: |evidence| evidence.shows(FindingKind::ClientWritesStopped),
     },
-    FindingRule { kind: FindingKind::MetadataLagging, matches: is_metadata_lagging },
-    FindingRule { kind: FindingKind::UnregisteredButRunning, matches: is_unregistered_but_running },
-    FindingRule { kind: FindingKind::ConflictingViews, matches: has_conflicting_views },
-    FindingRule { kind: FindingKind::Unknown, matches: is_unknown },
+    FindingRule {
+        kind: FindingKind::MetadataLagging,
+        matches: is_metadata_lagging,
+    },
+    FindingRule {
+        kind: FindingKind::UnregisteredButRunning,
+        matches: is_unregistered_but_running,
+    },
+    FindingRule {
+        kind: FindingKind::ConflictingViews,
+        matches: has_conflicting_views,
+    },
+    FindingRule {
+        kind: FindingKind::Unknown,
+        matches: is_unknown,
+    },
 ];
 
-/// The broker refuses connections, but follows the metadata log again after it lagged or was fenced: it is starting.
+/// The broker refuses connections, but follows the metadata log again after it lagged or was
+/// fenced: it is starting.
 fn is_recovering(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_refused()
         && evidence.was_fenced_or_lagging()
@@ -103,23 +142,29 @@ fn is_recovering(evidence: &BrokerEvidence) -> bool {
         && !evidence.has_started()
 }
 
-/// The broker refuses connections, but it had given up all its leaderships and ISR memberships before.
+/// The broker refuses connections, but it had given up all its leaderships and ISR memberships
+/// before.
 ///
-/// A broker without replicas has nothing to give up. But a controlled shutdown fences it at once, and a crash only seconds later.
+/// A broker without replicas has nothing to give up. But a controlled shutdown fences it at once,
+/// and a crash only seconds later.
 fn is_shut_down(evidence: &BrokerEvidence) -> bool {
     let left_all_isrs = evidence.load.partitions_led == 0 && evidence.load.shared_isrs == 0;
     let has_left = match evidence.load.replicas {
         0 => evidence.broker_state != BrokerState::Active,
         _ => left_all_isrs && !evidence.was_catching_up,
     };
-    evidence.confirmed_refused() && has_left && evidence.is_topology_recent && !evidence.has_started()
+    evidence.confirmed_refused()
+        && has_left
+        && evidence.is_topology_recent
+        && !evidence.has_started()
 }
 
 /// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
 ///
-/// The broker may be alive, and only cut off from its clients. The metadata log can take a second to show that, and
-/// clients would wait meanwhile. So this finding already leads to a failover (decision 3). If the broker is alive, it
-/// keeps its replicas and is back in the ISRs within 2 s (decision 4).
+/// The broker may be alive, and only cut off from its clients. The metadata log can take a second
+/// to show that, and clients would wait meanwhile. So this finding already leads to a failover
+/// (decision 3). If the broker is alive, it keeps its replicas and is back in the ISRs within 2 s
+/// (decision 4).
 fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
         && 0 < evidence.load.partitions_led
@@ -128,14 +173,19 @@ fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
 }
 
 fn is_crashed(evidence: &BrokerEvidence) -> bool {
-    evidence.confirmed_unreachable() && evidence.votes.mostly_refused() && evidence.catch_up.state.is_lagging()
+    evidence.confirmed_unreachable()
+        && evidence.votes.mostly_refused()
+        && evidence.catch_up.state.is_lagging()
 }
 
 fn is_unresponsive(evidence: &BrokerEvidence) -> bool {
-    evidence.confirmed_unreachable() && !evidence.votes.mostly_refused() && evidence.catch_up.state.is_lagging()
+    evidence.confirmed_unreachable()
+        && !evidence.votes.mostly_refused()
+        && evidence.catch_up.state.is_lagging()
 }
 
-/// A broker that was away and has fetched only one record may still be starting. The second record tells.
+/// A broker that was away and has fetched only one record may still be starting. The second record
+/// tells.
 fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
         && evidence.is_caught_up
@@ -144,8 +194,12 @@ fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
 
 /// The broker answers, but does not follow the metadata log.
 fn is_metadata_lagging(evidence: &BrokerEvidence) -> bool {
-    // Kafka fences such a broker after its session timeout. A broker that is starting does not answer yet.
-    let registered = matches!(evidence.broker_state, BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown);
+    // Kafka fences such a broker after its session timeout. A broker that is starting does not
+    // answer yet.
+    let registered = matches!(
+        evidence.broker_state,
+        BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown
+    );
     evidence.votes.is_reachable_for_majority() && evidence.is_far_behind() && registered
 }
 
@@ -159,22 +213,25 @@ fn has_conflicting_views(evidence: &BrokerEvidence) -> bool {
         && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for
 }
 
-/// Some nodes see the broker as unreachable, and no other rule has matched in time. Or a majority cannot judge the
-/// broker, because the nodes cannot observe it or are in poor health.
+/// Some nodes see the broker as unreachable, and no other rule has matched in time. Or a majority
+/// cannot judge the broker, because the nodes cannot observe it or are in poor health.
 fn is_unknown(evidence: &BrokerEvidence) -> bool {
-    let unreachable_for_long = 0 < evidence.votes.unreachable && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for;
-    unreachable_for_long || evidence.votes.needed <= evidence.votes.unavailable + evidence.votes.abstaining
+    let unreachable_for_long =
+        0 < evidence.votes.unreachable && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for;
+    unreachable_for_long
+        || evidence.votes.needed <= evidence.votes.unavailable + evidence.votes.abstaining
 }
 
 impl BrokerEvidence {
     /// If connections are refused, the metadata must be new enough to show a controlled shutdown.
     ///
-    /// Metadata from before the refusals can show a broker as a leader although it has handed over its partitions.
-    /// Tanist would then plan a failover for an ordinary restart. It waits for newer metadata, but only until
-    /// [`INCONCLUSIVE_AFTER`], so that a crash is still handled. A needless plan skips the partitions that have moved,
-    /// because the actuator reads them again.
+    /// Metadata from before the refusals can show a broker as a leader although it has handed over
+    /// its partitions. Tanist would then plan a failover for an ordinary restart. It waits for
+    /// newer metadata, but only until [`INCONCLUSIVE_AFTER`], so that a crash is still handled. A
+    /// needless plan skips the partitions that have moved, because the actuator reads them again.
     fn confirmed_unreachable(&self) -> bool {
-        self.votes.confirmed_unreachable() && (!self.votes.mostly_refused() || self.is_topology_recent)
+        self.votes.confirmed_unreachable()
+            && (!self.votes.mostly_refused() || self.is_topology_recent)
     }
 
     /// Whether the broker was fenced, or lagged at any time since it became unreachable.
@@ -190,7 +247,8 @@ impl BrokerEvidence {
         }
     }
 
-    /// Whether an unreachable broker runs, and has had time to open its client ports since Kafka has unfenced it.
+    /// Whether an unreachable broker runs, and has had time to open its client ports since Kafka
+    /// has unfenced it.
     fn has_started(&self) -> bool {
         self.broker_state == BrokerState::Active
             && !self.is_just_unfenced
@@ -208,10 +266,11 @@ impl BrokerEvidence {
             && self.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN
     }
 
-    /// Each node has judged the evidence of a gray failure itself (`tracker/gray_failures`). A broker that Kafka has fenced
-    /// leads nothing and is in no ISR, so it needs no failover.
+    /// Each node has judged the evidence of a gray failure itself (`tracker/gray_failures`). A
+    /// broker that Kafka has fenced leads nothing and is in no ISR, so it needs no failover.
     fn shows(&self, kind: FindingKind) -> bool {
-        self.gray_failure.is_some_and(|(seen, _)| seen == kind) && self.broker_state == BrokerState::Active
+        self.gray_failure.is_some_and(|(seen, _)| seen == kind)
+            && self.broker_state == BrokerState::Active
     }
 
     fn confirmed_refused(&self) -> bool {
@@ -228,7 +287,12 @@ pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
 }
 
 pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
-    classify(broker, votes::unreachable_brokers(snapshot, policy), snapshot, policy)
+    classify(
+        broker,
+        votes::unreachable_brokers(snapshot, policy),
+        snapshot,
+        policy,
+    )
 }
 
 /// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
@@ -236,21 +300,31 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
 }
 
-/// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that it still runs.
+/// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that
+/// it still runs.
 pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     broker_evidence(broker, snapshot, policy).is_caught_up
 }
 
-/// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high watermarks then show nothing any
-/// more, so the broker has no finding, but its failure lasts.
+/// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high
+/// watermarks then show nothing any more, so the broker has no finding, but its failure lasts.
 pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {
-    finding.kind == FindingKind::FollowersCutOff && led_alone(finding.broker, &snapshot.topology).next().is_some()
+    finding.kind == FindingKind::FollowersCutOff
+        && led_alone(finding.broker, &snapshot.topology)
+            .next()
+            .is_some()
 }
 
 /// Returns the partitions whose ISR is only this leader, although other replicas run.
-pub fn led_alone(leader: BrokerId, topology: &Topology) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+pub fn led_alone(
+    leader: BrokerId,
+    topology: &Topology,
+) -> impl Iterator<Item = (&PartitionId, &Partition)> {
     topology.partitions.iter().filter(move |(_, partition)| {
-        let running = partition.replicas.iter().filter(|replica| topology.is_active(**replica));
+        let running = partition
+            .replicas
+            .iter()
+            .filter(|replica| topology.is_active(**replica));
         partition.leader == Some(leader) && partition.isr.len() == 1 && 1 < running.count()
     })
 }
@@ -263,33 +337,37 @@ pub fn is_failing(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bo
     }
 }
 
-/// Returns `true` if the broker's process has ended, as far as the nodes can tell: it is unreachable, and either refuses
-/// connections or was fenced.
+/// Returns `true` if the broker's process has ended, as far as the nodes can tell: it is
+/// unreachable, and either refuses connections or was fenced.
 pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    votes.confirmed_unreachable() && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
+    votes.confirmed_unreachable()
+        && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
 }
 
-/// Returns `true` if the broker refuses connections, and no longer follows the metadata log. Unlike in [`has_exited`], a frozen
-/// process that Kafka has fenced does not count.
+/// Returns `true` if the broker refuses connections, and no longer follows the metadata log. Unlike
+/// in [`has_exited`], a frozen process that Kafka has fenced does not count.
 pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     is_crashed(&broker_evidence(broker, snapshot, policy))
 }
 
-/// Returns `true` if the broker follows the metadata log, so that it reaches the active controller, and no node waits for it in
-/// vain. A request can also be held on its way from one node to the broker.
+/// Returns `true` if the broker follows the metadata log, so that it reaches the active controller,
+/// and no node waits for it in vain. A request can also be held on its way from one node to the
+/// broker.
 pub fn reaches_controller(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     let answers_all = votes.needed <= votes.answered && votes.unreachable == 0;
     answers_all && snapshot.controller.is_some() && !votes::is_lagging(broker, snapshot, policy)
 }
 
-/// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback may begin.
+/// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback
+/// may begin.
 pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()
 }
 
-/// Returns `true` if a majority gets answers from the broker. It may have answered again only just now.
+/// Returns `true` if a majority gets answers from the broker. It may have answered again only just
+/// now.
 pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     votes.needed <= votes.answered
@@ -297,12 +375,15 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
 
 /// Returns `true` if the broker of an open incident fails for a new reason.
 ///
-/// Either it has answered in between, or its process has started or ended while the nodes could not reach it. A new
-/// failure gets new attempts (decision 6), and Tanist may take the broker out of the ISRs again (decision 3). If the
-/// old failure counted as new, these limits would never stop Tanist. So an answer counts only if its request was sent
-/// more than `WORKED_AGAIN_MIN` after the failure.
+/// Either it has answered in between, or its process has started or ended while the nodes could not
+/// reach it. A new failure gets new attempts (decision 6), and Tanist may take the broker out of
+/// the ISRs again (decision 3). If the old failure counted as new, these limits would never stop
+/// Tanist. So an answer counts only if its request was sent more than `WORKED_AGAIN_MIN` after the
+/// failure.
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let Some(outage) = snapshot.outage(broker) else { return false };
+    let Some(outage) = snapshot.outage(broker) else {
+        return false;
+    };
     let failed_at = outage.failed_at;
     let evidence = broker_evidence(broker, snapshot, policy);
     // Before the first plan, the incident just gets another name.
@@ -310,7 +391,8 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at);
         return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
-    // A broker whose disk hangs soon stops answering, too. That is the same failure, unless partitions wait for it again.
+    // A broker whose disk hangs soon stops answering, too. That is the same failure, unless
+    // partitions wait for it again.
     if outage.cause.is_gray() {
         let is_needed = 0 < evidence.load.partitions_led || 0 < evidence.load.shared_isrs;
         return outage.has_had_plan() && is_needed && evidence.confirmed_unreachable();
@@ -319,14 +401,17 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         return false;
     }
     let answers = votes::broker_observations(broker, snapshot, policy);
-    let last_answer = answers.filter_map(|observation| observation.last_success_sent_ago).min();
-    let has_answered =
-        last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at));
+    let last_answer = answers
+        .filter_map(|observation| observation.last_success_sent_ago)
+        .min();
+    let has_answered = last_answer.is_some_and(|ago| {
+        ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at)
+    });
     let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
     let has_changed = match outage.cause {
-        FindingKind::BrokerCrashed | FindingKind::BrokerShutDown | FindingKind::BrokerRecovering => {
-            runs_without_clients
-        }
+        FindingKind::BrokerCrashed
+        | FindingKind::BrokerShutDown
+        | FindingKind::BrokerRecovering => runs_without_clients,
         // If only its disk hangs, a silent broker follows the metadata log too.
         FindingKind::BrokerUnresponsive => runs_without_clients && evidence.votes.mostly_refused(),
         FindingKind::ClientListenerUnreachable => evidence.is_far_behind(),
@@ -335,19 +420,35 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     (has_answered || has_changed) && evidence.votes.confirmed_unreachable()
 }
 
-/// Returns what is wrong with the broker of an incident now. The incident itself keeps the name of the failure that began it.
-pub fn current_kind(broker: BrokerId, recorded: FindingKind, snapshot: &Snapshot, policy: &Policy) -> FindingKind {
+/// Returns what is wrong with the broker of an incident now. The incident itself keeps the name of
+/// the failure that began it.
+pub fn current_kind(
+    broker: BrokerId,
+    recorded: FindingKind,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> FindingKind {
     let Some(finding) = detect_broker(broker, snapshot, policy) else {
-        let suspicion =
-            snapshot.constraints.brokers.get(&broker).and_then(|record| record.suspicions.keys().next_back());
+        let suspicion = snapshot
+            .constraints
+            .brokers
+            .get(&broker)
+            .and_then(|record| record.suspicions.keys().next_back());
         return suspicion.map_or(recorded, |suspicion| suspicion.kind());
     };
-    let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
+    let is_seen = |seen| {
+        finding
+            .votes
+            .values()
+            .any(|vote| vote.reachability == Some(seen))
+    };
     match finding.kind {
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
         kind if kind.is_gray() => kind,
         // A process that has ended refuses connections. This one runs again, and may only be slow.
-        FindingKind::BrokerCrashed if is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused) => {
+        FindingKind::BrokerCrashed
+            if is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused) =>
+        {
             FindingKind::BrokerUnresponsive
         }
         _ => recorded,
@@ -367,7 +468,11 @@ pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
 /// Returns why new connections to a broker fail, although the ones that are open work.
 ///
 /// If the reason is a login that only Tanist uses, this returns nothing.
-pub fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<ProbeError> {
+pub fn new_connection_error(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<ProbeError> {
     let concerns_clients = |error: &ProbeError| {
         matches!(
             error,
@@ -388,7 +493,8 @@ pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId
     known_brokers(snapshot).into_iter().filter(split).collect()
 }
 
-/// Returns the brokers that refuse connections, but have no finding yet because the metadata is older than the failure.
+/// Returns the brokers that refuse connections, but have no finding yet because the metadata is
+/// older than the failure.
 pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
     let awaits = |broker: &BrokerId| {
         let evidence = broker_evidence(*broker, snapshot, policy);
@@ -398,14 +504,33 @@ pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<Broke
 }
 
 fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
-    let failed = snapshot.constraints.brokers.keys().filter(|broker| snapshot.outage(**broker).is_some());
-    snapshot.topology.brokers.keys().chain(failed).copied().collect()
+    let failed = snapshot
+        .constraints
+        .brokers
+        .keys()
+        .filter(|broker| snapshot.outage(**broker).is_some());
+    snapshot
+        .topology
+        .brokers
+        .keys()
+        .chain(failed)
+        .copied()
+        .collect()
 }
 
-fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
+fn classify(
+    broker: BrokerId,
+    unreachable_brokers: u32,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Finding> {
     let evidence = broker_evidence(broker, snapshot, policy);
     // What an earlier failure looked like says nothing about a new one.
-    let outage = if has_failed_again(broker, snapshot, policy) { None } else { snapshot.outage(broker) };
+    let outage = if has_failed_again(broker, snapshot, policy) {
+        None
+    } else {
+        snapshot.outage(broker)
+    };
     let kind = finding_kind(outage, &evidence)?;
     let unreachable = votes::broker_observations(broker, snapshot, policy)
         .find(|observation| observation.reachability.is_unreachable());
@@ -430,15 +555,19 @@ fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, pol
 fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerEvidence {
     let votes = votes::count_votes(broker, snapshot, policy);
     // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
-    let is_topology_recent =
-        snapshot.topology_age <= votes.unreachable_for || INCONCLUSIVE_AFTER <= votes.unreachable_for;
+    let is_topology_recent = snapshot.topology_age <= votes.unreachable_for
+        || INCONCLUSIVE_AFTER <= votes.unreachable_for;
     let catch_up = votes::catch_up(broker, snapshot, policy);
     BrokerEvidence {
         is_topology_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
         catch_up,
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
-        broker_state: snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unknown, |known| known.state),
+        broker_state: snapshot
+            .topology
+            .brokers
+            .get(&broker)
+            .map_or(BrokerState::Unknown, |known| known.state),
         is_just_unfenced: snapshot.just_unfenced.contains(&broker),
         gray_failure: votes::gray_failure(broker, snapshot, policy),
         was_catching_up: votes::is_catching_up(broker, snapshot, policy),
@@ -448,36 +577,47 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 
 /// Returns the name of the finding.
 ///
-/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless more becomes known. After
-/// Tanist has taken a broker out of every ISR, this must not look like a controlled shutdown.
+/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless
+/// more becomes known. After Tanist has taken a broker out of every ISR, this must not look like a
+/// controlled shutdown.
 fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Option<FindingKind> {
     // Kafka fences a dead broker after a while, which removes it from all ISRs too.
     let had_led = |outage: &BrokerOutage| {
-        outage.cause == FindingKind::LeaderUnreachable && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
+        outage.cause == FindingKind::LeaderUnreachable
+            && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
     };
     let can_be_shut_down = outage.is_none_or(|outage| !outage.has_had_plan() && !had_led(outage));
-    let mut rules = FINDING_RULES.iter().filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
-    let found = rules.find(|rule| (rule.matches)(evidence)).map(|rule| rule.kind);
-    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it no longer lags.
+    let mut rules = FINDING_RULES
+        .iter()
+        .filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
+    let found = rules
+        .find(|rule| (rule.matches)(evidence))
+        .map(|rule| rule.kind);
+    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it
+    // no longer lags.
     let still_fenced = |outage: &BrokerOutage| {
         outage.cause == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
     };
-    // Its logs stand still after the failover in any case, and a node that has restarted has never seen them grow.
-    if found == Some(FindingKind::MetadataLagging) && outage.is_some_and(|open| open.cause == FindingKind::DiskStalled)
+    // Its logs stand still after the failover in any case, and a node that has restarted has never
+    // seen them grow.
+    if found == Some(FindingKind::MetadataLagging)
+        && outage.is_some_and(|open| open.cause == FindingKind::DiskStalled)
     {
         return Some(FindingKind::DiskStalled);
     }
-    let Some(outage) = outage.filter(|outage| !evidence.votes.is_reachable_for_majority() || still_fenced(outage))
+    let Some(outage) =
+        outage.filter(|outage| !evidence.votes.is_reachable_for_majority() || still_fenced(outage))
     else {
         return found;
     };
     match (outage.cause, found) {
         (_, Some(FindingKind::BrokerRecovering)) => found,
-        // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot rejoin one before it
-        // restarts.
-        (FindingKind::BrokerShutDown, Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive)) => {
-            Some(outage.cause)
-        }
+        // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot
+        // rejoin one before it restarts.
+        (
+            FindingKind::BrokerShutDown,
+            Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
+        ) => Some(outage.cause),
         (FindingKind::BrokerCrashed, Some(FindingKind::BrokerShutDown))
             if evidence.votes.unreachable_for < KAFKA_FENCE_DELAY_MIN =>
         {
@@ -497,7 +637,9 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
         ) if evidence.is_far_behind() => found,
         (FindingKind::ClientListenerUnreachable, _) => Some(outage.cause),
         // Less is known than before, which says nothing new about the broker.
-        (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => Some(outage.cause),
+        (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => {
+            Some(outage.cause)
+        }
         (_, Some(_)) => found,
     }
 }

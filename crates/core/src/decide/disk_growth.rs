@@ -1,4 +1,5 @@
-//! Forecasts when disks are full. A replica grows until Kafka deletes as many old records as new ones arrive.
+//! Forecasts when disks are full. A replica grows until Kafka deletes as many old records as new
+//! ones arrive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,18 +36,34 @@ pub struct DiskOutlook {
 }
 
 impl Retention {
-    /// Reads the settings of a topic. A compacted topic keeps one record of each key, so its size hardly changes.
+    /// Reads the settings of a topic. A compacted topic keeps one record of each key, so its size
+    /// hardly changes.
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
-        let limit = |name: &str| settings.get(name).and_then(|value| value.parse::<u64>().ok());
-        if settings.get("cleanup.policy").is_some_and(|policy| policy == "compact") {
-            return Self { time: Some(Duration::ZERO), partition_bytes: None };
+        let limit = |name: &str| {
+            settings
+                .get(name)
+                .and_then(|value| value.parse::<u64>().ok())
+        };
+        if settings
+            .get("cleanup.policy")
+            .is_some_and(|policy| policy == "compact")
+        {
+            return Self {
+                time: Some(Duration::ZERO),
+                partition_bytes: None,
+            };
         }
-        Self { time: limit(RETENTION_MS).map(Duration::from_millis), partition_bytes: limit(RETENTION_BYTES) }
+        Self {
+            time: limit(RETENTION_MS).map(Duration::from_millis),
+            partition_bytes: limit(RETENTION_BYTES),
+        }
     }
 
     /// Returns the size at which a replica stops growing.
     pub fn final_bytes(self, bytes_per_s: u64) -> Option<u64> {
-        let by_time = self.time.map(|time| bytes_per_s.saturating_mul(time.as_secs()));
+        let by_time = self
+            .time
+            .map(|time| bytes_per_s.saturating_mul(time.as_secs()));
         by_time.into_iter().chain(self.partition_bytes).min()
     }
 }
@@ -57,37 +74,70 @@ const NEW_TOPIC_KEPT_S: u64 = 7 * 86_400;
 
 /// Forecasts each disk if this traffic arrives, and if Kafka keeps topics as `retention` says.
 ///
-/// During the first day of a node, this is only a guess: see [`super::readings::DailyTraffic::known_in`].
+/// During the first day of a node, this is only a guess: see
+/// [`super::readings::DailyTraffic::known_in`].
 pub fn disk_outlooks(
     readings: &Readings,
     traffic: Traffic,
     retention: impl Fn(&TopicId, Retention) -> Retention,
 ) -> Vec<DiskOutlook> {
-    let settings = |topic: &TopicId| readings.topic_settings.get(topic).map(Retention::of).unwrap_or_default();
-    let volumes =
-        readings.log_dirs.values().filter_map(|dirs| dirs.disks()).map(|disks| disks.volumes().len()).sum::<usize>();
-    let new_bytes_per_s = traffic.new_topic_bytes_per_s.saturating_mul(NEW_TOPIC_REPLICAS);
-    let new_bytes_per_s = new_bytes_per_s.checked_div(u64::try_from(volumes).unwrap_or(u64::MAX)).unwrap_or_default();
-    let new_topic =
-        Growth { bytes_per_s: new_bytes_per_s, left: Some(new_bytes_per_s.saturating_mul(NEW_TOPIC_KEPT_S)) };
+    let settings = |topic: &TopicId| {
+        readings
+            .topic_settings
+            .get(topic)
+            .map(Retention::of)
+            .unwrap_or_default()
+    };
+    let volumes = readings
+        .log_dirs
+        .values()
+        .filter_map(|dirs| dirs.disks())
+        .map(|disks| disks.volumes().len())
+        .sum::<usize>();
+    let new_bytes_per_s = traffic
+        .new_topic_bytes_per_s
+        .saturating_mul(NEW_TOPIC_REPLICAS);
+    let new_bytes_per_s = new_bytes_per_s
+        .checked_div(u64::try_from(volumes).unwrap_or(u64::MAX))
+        .unwrap_or_default();
+    let new_topic = Growth {
+        bytes_per_s: new_bytes_per_s,
+        left: Some(new_bytes_per_s.saturating_mul(NEW_TOPIC_KEPT_S)),
+    };
     let mut outlooks = Vec::new();
     for (broker, dirs) in &readings.log_dirs {
         let Some(disks) = dirs.disks() else { continue };
         let mut growths: Vec<Vec<Growth>> = vec![vec![new_topic]; disks.volumes().len()];
         for (id, bytes) in dirs.replica_sizes().iter() {
             let now = settings(&id.topic);
-            let bytes_per_s = readings.daily_traffic.arriving_bytes_per_s(id, *bytes, now.time);
+            let bytes_per_s = readings
+                .daily_traffic
+                .arriving_bytes_per_s(id, *bytes, now.time);
             let bytes_per_s = bytes_per_s.saturating_mul(traffic.times.into());
             let final_bytes = retention(&id.topic, now).final_bytes(bytes_per_s);
             let left = final_bytes.map(|then| then.saturating_sub(*bytes));
-            if let Some(growths) = disks.volume_of(dirs.dir_of(id)).and_then(|volume| growths.get_mut(volume)) {
+            if let Some(growths) = disks
+                .volume_of(dirs.dir_of(id))
+                .and_then(|volume| growths.get_mut(volume))
+            {
                 growths.push(Growth { bytes_per_s, left });
             }
         }
         let outlook = |(volume, growths): (&Volume, &Vec<Growth>)| {
-            let left = growths.iter().filter(|growth| 0 < growth.bytes_per_s).map(|growth| growth.left);
-            let left = left.reduce(|sum, left| Some(sum?.saturating_add(left?))).unwrap_or(Some(0));
-            let then = |left| Volume { used: volume.used.saturating_add(left), ..*volume }.percent();
+            let left = growths
+                .iter()
+                .filter(|growth| 0 < growth.bytes_per_s)
+                .map(|growth| growth.left);
+            let left = left
+                .reduce(|sum, left| Some(sum?.saturating_add(left?)))
+                .unwrap_or(Some(0));
+            let then = |left| {
+                Volume {
+                    used: volume.used.saturating_add(left),
+                    ..*volume
+                }
+                .percent()
+            };
             DiskOutlook {
                 broker: *broker,
                 volume: *volume,
@@ -104,10 +154,18 @@ pub fn disk_outlooks(
 fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
     let grows = growths.iter().filter(|growth| 0 < growth.bytes_per_s);
     // Until the next replica stops growing, all others grow evenly.
-    let ends = |growth: &Growth| growth.left.map_or(u64::MAX, |left| left / growth.bytes_per_s.max(1));
-    let mut ending: Vec<(u64, u64)> = grows.map(|growth| (ends(growth), growth.bytes_per_s)).collect();
+    let ends = |growth: &Growth| {
+        growth
+            .left
+            .map_or(u64::MAX, |left| left / growth.bytes_per_s.max(1))
+    };
+    let mut ending: Vec<(u64, u64)> = grows
+        .map(|growth| (ends(growth), growth.bytes_per_s))
+        .collect();
     ending.sort_unstable();
-    let mut rate = ending.iter().fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
+    let mut rate = ending
+        .iter()
+        .fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
     let (mut free, mut now) = (free, 0);
     for (end, of_one) in ending {
         let needed = free.checked_div(rate)?;
@@ -125,9 +183,18 @@ mod tests {
     use super::*;
 
     fn check(free: u64, growths: &[(u64, Option<u64>)], expected: Option<u64>) {
-        let growths: Vec<Growth> =
-            growths.iter().map(|(bytes_per_s, left)| Growth { bytes_per_s: *bytes_per_s, left: *left }).collect();
-        assert_eq!(full_after(free, &growths), expected.map(Duration::from_secs), "{free} {growths:?}");
+        let growths: Vec<Growth> = growths
+            .iter()
+            .map(|(bytes_per_s, left)| Growth {
+                bytes_per_s: *bytes_per_s,
+                left: *left,
+            })
+            .collect();
+        assert_eq!(
+            full_after(free, &growths),
+            expected.map(Duration::from_secs),
+            "{free} {growths:?}"
+        );
     }
 
     #[test]
@@ -144,11 +211,25 @@ mod tests {
     #[test]
     fn retention_limits_the_size_by_time_or_by_bytes() {
         let of = |values: &[(&str, &str)]| {
-            Retention::of(&values.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+            Retention::of(
+                &values
+                    .iter()
+                    .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                    .collect(),
+            )
         };
         assert_eq!(of(&[("retention.ms", "60000")]).final_bytes(10), Some(600));
-        assert_eq!(of(&[("retention.ms", "60000"), ("retention.bytes", "500")]).final_bytes(10), Some(500));
-        assert_eq!(of(&[("retention.ms", "-1"), ("retention.bytes", "-1")]).final_bytes(10), None);
-        assert_eq!(of(&[("retention.ms", "60000"), ("cleanup.policy", "compact")]).final_bytes(10), Some(0));
+        assert_eq!(
+            of(&[("retention.ms", "60000"), ("retention.bytes", "500")]).final_bytes(10),
+            Some(500)
+        );
+        assert_eq!(
+            of(&[("retention.ms", "-1"), ("retention.bytes", "-1")]).final_bytes(10),
+            None
+        );
+        assert_eq!(
+            of(&[("retention.ms", "60000"), ("cleanup.policy", "compact")]).final_bytes(10),
+            Some(0)
+        );
     }
 }

@@ -76,48 +76,88 @@ pub struct GuardedPlan {
     pub ruling: GuardRuling,
 }
 
-/// Decides about all brokers. A plan for several brokers comes after the other findings that it answers, so that their
-/// incidents are open when it is recorded.
+/// Decides about all brokers. A plan for several brokers comes after the other findings that it
+/// answers, so that their incidents are open when it is recorded.
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
     let groups = group(detect(snapshot, policy), snapshot, policy);
-    groups.into_iter().flat_map(|group| evaluate_group(group, snapshot, policy)).collect()
+    groups
+        .into_iter()
+        .flat_map(|group| evaluate_group(group, snapshot, policy))
+        .collect()
 }
 
 /// Decides about one broker. `None` if it has no problem.
-pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<EvaluatedFinding> {
+pub fn evaluate_broker(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<EvaluatedFinding> {
     let groups = group(detect(snapshot, policy), snapshot, policy);
-    let own = groups.into_iter().find(|group| group.iter().any(|finding| finding.broker == broker))?;
-    evaluate_group(own, snapshot, policy).into_iter().find(|evaluation| evaluation.finding.broker == broker)
+    let own = groups
+        .into_iter()
+        .find(|group| group.iter().any(|finding| finding.broker == broker))?;
+    evaluate_group(own, snapshot, policy)
+        .into_iter()
+        .find(|evaluation| evaluation.finding.broker == broker)
 }
 
-fn evaluate_group(group: Vec<Finding>, snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
+fn evaluate_group(
+    group: Vec<Finding>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vec<EvaluatedFinding> {
     let depends_on: BTreeSet<BrokerId> = group.iter().map(|finding| finding.broker).collect();
     let Some(joint) = evaluate_together(&group, snapshot, policy) else {
-        let single = group.into_iter().map(|finding| evaluate_finding(finding, snapshot, policy));
-        return single.map(|evaluation| EvaluatedFinding { depends_on: depends_on.clone(), ..evaluation }).collect();
+        let single = group
+            .into_iter()
+            .map(|finding| evaluate_finding(finding, snapshot, policy));
+        return single
+            .map(|evaluation| EvaluatedFinding {
+                depends_on: depends_on.clone(),
+                ..evaluation
+            })
+            .collect();
     };
 
     let remedy = Remedy::NoPlan(Inaction::InPlanFor(joint.finding.broker));
     let others = group.into_iter().skip(1);
     others
-        .map(|finding| EvaluatedFinding { finding, remedy: remedy.clone(), depends_on: depends_on.clone() })
+        .map(|finding| EvaluatedFinding {
+            finding,
+            remedy: remedy.clone(),
+            depends_on: depends_on.clone(),
+        })
         .chain([joint])
         .collect()
 }
 
-/// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own, because a lasting objection to
-/// one of them must not hold back the others.
-pub(super) fn evaluate_together(group: &[Finding], snapshot: &Snapshot, policy: &Policy) -> Option<EvaluatedFinding> {
-    let (finding, others) = group.split_first().filter(|(_, others)| !others.is_empty())?;
+/// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own,
+/// because a lasting objection to one of them must not hold back the others.
+pub(super) fn evaluate_together(
+    group: &[Finding],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<EvaluatedFinding> {
+    let (finding, others) = group
+        .split_first()
+        .filter(|(_, others)| !others.is_empty())?;
     let plan = plan_for_several(finding, others, snapshot, policy)?;
     let remedy = apply_guard(plan, Some(finding), snapshot, policy);
 
     let is_held = matches!(remedy.ruling(), Some(GuardRuling::Held(objections)) if !objections.iter().all(Objection::is_temporary));
     let depends_on = group.iter().map(|finding| finding.broker).collect();
-    (!is_held).then(|| EvaluatedFinding { finding: finding.clone(), remedy, depends_on })
+    (!is_held).then(|| EvaluatedFinding {
+        finding: finding.clone(),
+        remedy,
+        depends_on,
+    })
 }
 
-pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> EvaluatedFinding {
+pub(super) fn evaluate_finding(
+    finding: Finding,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> EvaluatedFinding {
     let depends_on = BTreeSet::from([finding.broker]);
     let nothing = |finding, inaction| EvaluatedFinding {
         finding,
@@ -125,9 +165,10 @@ pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &P
         depends_on: depends_on.clone(),
     };
     let kind = finding.kind;
-    // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot observe a broker, it may
-    // be healthy, and a failover would interrupt its clients. So Tanist does not act (invariant 5 and decision 4). If
-    // the broker is dead after all, a later snapshot shows that, or Kafka fences it.
+    // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot
+    // observe a broker, it may be healthy, and a failover would interrupt its clients. So Tanist
+    // does not act (invariant 5 and decision 4). If the broker is dead after all, a later snapshot
+    // shows that, or Kafka fences it.
     match kind {
         FindingKind::BrokerRecovering
         | FindingKind::BrokerShutDown
@@ -147,13 +188,15 @@ pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &P
         | FindingKind::SlowFollower
         | FindingKind::ClientWritesStopped => {}
     }
-    // An incident keeps its finding until the broker is healthy, so the finding may describe a broker that answers
-    // again. A plan would then take a recovering broker out of the ISRs. So Tanist counts the votes of this snapshot,
-    // and acts only while a majority cannot reach the broker and no node contradicts (decision 4), or while a majority
-    // sees its gray failure.
+    // An incident keeps its finding until the broker is healthy, so the finding may describe a
+    // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
+    // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
+    // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
     if !is_failing(&finding, snapshot, policy) {
         let inaction = abstention_objection(&finding, snapshot, policy)
-            .map_or(Inaction::NothingToDo(kind), |held| Inaction::Held(vec![held]));
+            .map_or(Inaction::NothingToDo(kind), |held| {
+                Inaction::Held(vec![held])
+            });
         return nothing(finding, inaction);
     }
     let plan = match plan_for(&finding, snapshot, policy) {
@@ -161,62 +204,106 @@ pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &P
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
     };
     let remedy = apply_guard(plan, Some(&finding), snapshot, policy);
-    EvaluatedFinding { finding, remedy, depends_on }
+    EvaluatedFinding {
+        finding,
+        remedy,
+        depends_on,
+    }
 }
 
 /// Lets the guard check a plan.
 ///
-/// The guard sees the same snapshot as the planner. It finds mistakes of the planner, but not what has changed in the
-/// cluster since. So a ruling alone does not let a step be sent: the guard checks each step again on a new snapshot
-/// (invariant 3).
-pub(super) fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> Remedy {
+/// The guard sees the same snapshot as the planner. It finds mistakes of the planner, but not what
+/// has changed in the cluster since. So a ruling alone does not let a step be sent: the guard
+/// checks each step again on a new snapshot (invariant 3).
+pub(super) fn apply_guard(
+    plan: Plan,
+    finding: Option<&Finding>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Remedy {
     let ruling = guard(&plan, finding, snapshot, policy);
     let digest = plan_digest(&plan);
-    Remedy::Plan(Box::new(GuardedPlan { plan, digest, ruling }))
+    Remedy::Plan(Box::new(GuardedPlan {
+        plan,
+        digest,
+        ruling,
+    }))
 }
 
 /// Returns the objection if only abstaining nodes prevent a majority.
 ///
-/// When most brokers are down, every node's health score gets worse and none may vote. Without this objection, Tanist
-/// would not say why it does nothing.
-fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
-    let count = |ballot: Ballot| finding.votes.values().filter(|vote| vote.ballot == ballot).count();
+/// When most brokers are down, every node's health score gets worse and none may vote. Without this
+/// objection, Tanist would not say why it does nothing.
+fn abstention_objection(
+    finding: &Finding,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Objection> {
+    let count = |ballot: Ballot| {
+        finding
+            .votes
+            .values()
+            .filter(|vote| vote.ballot == ballot)
+            .count()
+    };
     let (unreachable, abstaining) = (count(Ballot::Unreachable), count(Ballot::Abstained));
     let needed = (finding.votes.len() / 2 + 1).max(2);
-    let is_possible = 0 < abstaining && needed <= unreachable + abstaining && count(Ballot::Reachable) == 0;
+    let is_possible =
+        0 < abstaining && needed <= unreachable + abstaining && count(Ballot::Reachable) == 0;
     let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
-    let no_majority = || Objection::NoMajority { votes: small(unreachable), needed: small(needed) };
+    let no_majority = || Objection::NoMajority {
+        votes: small(unreachable),
+        needed: small(needed),
+    };
     is_possible.then(|| too_many_unreachable(snapshot, policy).unwrap_or_else(no_majority))
 }
 
-/// Removes the partitions that the decision does not depend on. The load of each broker still counts the whole cluster.
+/// Removes the partitions that the decision does not depend on. The load of each broker still
+/// counts the whole cluster.
 ///
-/// The record of a decision contains this smaller snapshot, because observations are not replicated (decision 1). The
-/// decision itself was made on the whole snapshot, so a missing partition cannot harm the cluster. But a replay could
-/// then differ from the record (invariant 1). If the planner or the guard begins to read other partitions, add them to
-/// `partitions_of`.
+/// The record of a decision contains this smaller snapshot, because observations are not replicated
+/// (decision 1). The decision itself was made on the whole snapshot, so a missing partition cannot
+/// harm the cluster. But a replay could then differ from the record (invariant 1). If the planner
+/// or the guard begins to read other partitions, add them to `partitions_of`.
 pub fn prune(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Snapshot {
-    // If there is no plan, and no partition is the reason for that, the decision depends on no partition.
+    // If there is no plan, and no partition is the reason for that, the decision depends on no
+    // partition.
     let needed = match &evaluation.remedy {
         Remedy::NoPlan(Inaction::NothingToDo(_) | Inaction::WarningOnly(_)) => BTreeSet::new(),
-        Remedy::NoPlan(_) | Remedy::Plan(_) => partitions_of(&evaluation.depends_on, &snapshot.topology),
+        Remedy::NoPlan(_) | Remedy::Plan(_) => {
+            partitions_of(&evaluation.depends_on, &snapshot.topology)
+        }
     };
     retain_partitions(snapshot, needed)
 }
 
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
-    let of_isolated =
-        plan.isolated_broker().into_iter().flat_map(|broker| partitions_of(&[broker].into(), &snapshot.topology));
-    retain_partitions(snapshot, plan.partitions_in_undo().chain(of_isolated).collect())
+    let of_isolated = plan
+        .isolated_broker()
+        .into_iter()
+        .flat_map(|broker| partitions_of(&[broker].into(), &snapshot.topology));
+    retain_partitions(
+        snapshot,
+        plan.partitions_in_undo().chain(of_isolated).collect(),
+    )
 }
 
-/// Returns the partitions that these brokers lead or could lead, and a partition with the highest replication factor. From
-/// this factor, the guard decides whether a broker may be unregistered.
+/// Returns the partitions that these brokers lead or could lead, and a partition with the highest
+/// replication factor. From this factor, the guard decides whether a broker may be unregistered.
 fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<PartitionId> {
     let affected = topology.partitions.iter().filter(|(_, partition)| {
-        partition.leader.iter().chain(&partition.isr).chain(&partition.elr).any(|broker| brokers.contains(broker))
+        partition
+            .leader
+            .iter()
+            .chain(&partition.isr)
+            .chain(&partition.elr)
+            .any(|broker| brokers.contains(broker))
     });
-    let widest = topology.partitions.iter().max_by_key(|(id, partition)| (partition.replicas.len(), **id));
+    let widest = topology
+        .partitions
+        .iter()
+        .max_by_key(|(id, partition)| (partition.replicas.len(), **id));
     affected.chain(widest).map(|(id, _)| *id).collect()
 }
 
@@ -225,12 +312,24 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
     let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
     let partition = |id: &PartitionId| Some((*id, whole.partitions.get(id)?.clone()));
     let known_directories = |(broker, known): (&BrokerId, &Arc<PartitionSet>)| {
-        (*broker, Arc::new(partitions.iter().copied().filter(|id| known.contains(id)).collect()))
+        (
+            *broker,
+            Arc::new(
+                partitions
+                    .iter()
+                    .copied()
+                    .filter(|id| known.contains(id))
+                    .collect(),
+            ),
+        )
     };
     let topology = Topology {
         cluster: whole.cluster.clone(),
         brokers: whole.brokers.clone(),
-        topics: topics.iter().filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone()))).collect(),
+        topics: topics
+            .iter()
+            .filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone())))
+            .collect(),
         partitions: partitions.iter().filter_map(partition).collect(),
     };
     Snapshot {
@@ -238,7 +337,10 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         log_ends: snapshot.log_ends.for_partitions(&partitions),
         records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),
         bytes_in_per_sec: snapshot.bytes_in_per_sec.for_partitions(&partitions),
-        reassigning: partitions.intersection(&snapshot.reassigning).copied().collect(),
+        reassigning: partitions
+            .intersection(&snapshot.reassigning)
+            .copied()
+            .collect(),
         taken_at: snapshot.taken_at,
         taken_by: snapshot.taken_by,
         controller: snapshot.controller,
@@ -251,7 +353,11 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         just_unfenced: snapshot.just_unfenced.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
-        known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
+        known_directories: snapshot
+            .known_directories
+            .iter()
+            .map(known_directories)
+            .collect(),
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),
         missing: snapshot.missing.clone(),
@@ -267,7 +373,11 @@ pub(super) fn conclusion(
     DecisionSummary {
         finding: finding.map(|finding| finding.kind),
         plan: plan.map(|(_, digest)| digest),
-        steps: plan.iter().flat_map(|(plan, _)| &plan.steps).map(step_text).collect(),
+        steps: plan
+            .iter()
+            .flat_map(|(plan, _)| &plan.steps)
+            .map(step_text)
+            .collect(),
         reaction,
     }
 }

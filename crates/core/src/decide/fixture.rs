@@ -25,32 +25,41 @@ use tanist_model::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
 use tanist_model::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{
-    BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
+    BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack,
+    TopicId,
 };
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag, MetadataLagState,
-    OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
+    BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
+    MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
 };
 use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::{ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot};
+use tanist_model::snapshot::{
+    ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot,
+};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// Three brokers in three racks and six partitions that b1 leads. Everything is healthy.
 pub(crate) const PLAIN: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\
-    p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n";
+                                p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n";
 
 /// b1 has just refused connections from two nodes. The third node does not know yet.
-pub(crate) const REFUSED: &str = "n1 sees b1 refused 60ms sent 400ms\nn2 sees b1 refused 50ms sent 400ms\nn3 sees b1 late 20ms sent 400ms\n\
-    n1 metadata b1 caught-up records 0\nn2 metadata b1 caught-up records 0\n";
+pub(crate) const REFUSED: &str = "n1 sees b1 refused 60ms sent 400ms\n\
+                                  n2 sees b1 refused 50ms sent 400ms\n\
+                                  n3 sees b1 late 20ms sent 400ms\n\
+                                  n1 metadata b1 caught-up records 0\n\
+                                  n2 metadata b1 caught-up records 0\n";
 
 pub(crate) fn topic(number: u8) -> TopicId {
     TopicId([number; 16])
 }
 
 pub(crate) fn partition(number: i32) -> PartitionId {
-    PartitionId { topic: topic(1), number }
+    PartitionId {
+        topic: topic(1),
+        number,
+    }
 }
 
 /// Returns [`PLAIN`] and [`REFUSED`] with more lines.
@@ -67,7 +76,11 @@ pub(crate) fn crashed(extra: &str) -> String {
 }
 
 pub(crate) fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
-    TopologyReading { topology: parse(text).0.topology, sources: BTreeSet::new(), sent_at }
+    TopologyReading {
+        topology: parse(text).0.topology,
+        sources: BTreeSet::new(),
+        sent_at,
+    }
 }
 
 /// Returns a reading without high watermarks.
@@ -76,7 +89,12 @@ pub(crate) fn offsets_reading(
     sent_at: Timestamp,
     log_ends: BTreeMap<PartitionId, LogEnd>,
 ) -> OffsetsReading {
-    OffsetsReading { broker: BrokerId(broker), sent_at, log_ends, high_watermarks: BTreeMap::new() }
+    OffsetsReading {
+        broker: BrokerId(broker),
+        sent_at,
+        log_ends,
+        high_watermarks: BTreeMap::new(),
+    }
 }
 
 /// Returns a reading that does not say which directory contains a replica.
@@ -86,26 +104,42 @@ pub(crate) fn log_dirs_reading(
     dirs: Vec<LogDirState>,
     replica_bytes: BTreeMap<PartitionId, u64>,
 ) -> LogDirsReading {
-    LogDirsReading { broker: BrokerId(broker), sent_at, dirs, replica_bytes, replica_dirs: BTreeMap::new() }
+    LogDirsReading {
+        broker: BrokerId(broker),
+        sent_at,
+        dirs,
+        replica_bytes,
+        replica_dirs: BTreeMap::new(),
+    }
 }
 
 /// Returns a directory that works, with the total and the free bytes of its volume.
 pub(crate) fn log_dir(path: &str, volume_bytes: Option<(u64, u64)>) -> LogDirState {
-    LogDirState { path: path.to_owned(), offline: false, volume_bytes, cordoned: Some(false) }
+    LogDirState {
+        path: path.to_owned(),
+        offline: false,
+        volume_bytes,
+        cordoned: Some(false),
+    }
 }
 
 /// Panics with the line that it cannot parse.
 pub(crate) fn parse(text: &str) -> (Snapshot, Policy) {
     let mut builder = SnapshotBuilder::new();
-    let lines: Vec<&str> = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).collect();
+    let lines: Vec<&str> = text
+        .lines()
+        .map(|line| line.split('#').next().unwrap_or("").trim())
+        .collect();
     // Parse brokers and partitions first, because the default reports and log ends depend on them.
     for pass in [0, 1] {
         for line in lines.iter().filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let topology =
-                words[0] == "broker" || words[0].starts_with('p') && words[0] != "policy" && words[0] != "paused";
+            let topology = words[0] == "broker"
+                || words[0].starts_with('p') && words[0] != "policy" && words[0] != "paused";
             if topology == (pass == 0) {
-                builder.line(&words).unwrap_or_else(|| panic!("unreadable line: {line}"));
+                builder
+                    .line(&words)
+                    .unwrap_or_else(|| panic!("unreadable line: {line}"));
             }
         }
         if pass == 0 {
@@ -150,20 +184,54 @@ impl SnapshotBuilder {
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };
-        let policy = Policy { mode: Mode::Auto, ..Policy::default() };
+        let policy = Policy {
+            mode: Mode::Auto,
+            ..Policy::default()
+        };
         let (ends, grows, bytes_in) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { snapshot, topology: Topology::default(), policy, ends, grows, bytes_in }
+        Self {
+            snapshot,
+            topology: Topology::default(),
+            policy,
+            ends,
+            grows,
+            bytes_in,
+        }
     }
 
     fn add_defaults(&mut self) {
         for node in self.snapshot.voters.clone() {
-            let brokers = self.topology.brokers.keys().map(|broker| (*broker, healthy_observation())).collect();
-            let report = Report { local_health: 0, reaches_controller: true, brokers, no_vote_on: BTreeSet::new() };
-            self.snapshot.reports.insert(node, ReceivedReport { node, age: Duration::ZERO, report });
+            let brokers = self
+                .topology
+                .brokers
+                .keys()
+                .map(|broker| (*broker, healthy_observation()))
+                .collect();
+            let report = Report {
+                local_health: 0,
+                reaches_controller: true,
+                brokers,
+                no_vote_on: BTreeSet::new(),
+            };
+            self.snapshot.reports.insert(
+                node,
+                ReceivedReport {
+                    node,
+                    age: Duration::ZERO,
+                    report,
+                },
+            );
         }
         for (id, partition) in &self.topology.partitions {
-            let end = LogEnd { offset: Offset(1000), leader_epoch: Some(partition.leader_epoch) };
-            let ends = partition.replicas.iter().map(|broker| (*broker, end)).collect();
+            let end = LogEnd {
+                offset: Offset(1000),
+                leader_epoch: Some(partition.leader_epoch),
+            };
+            let ends = partition
+                .replicas
+                .iter()
+                .map(|broker| (*broker, end))
+                .collect();
             self.ends.insert(*id, ends);
         }
     }
@@ -180,12 +248,16 @@ impl SnapshotBuilder {
         let per_replica = |select: fn(&(u64, u64)) -> u64| -> PerReplica<u64> {
             let replica_rates = |(id, grows): (&PartitionId, &(u64, u64))| {
                 let replicas = self.topology.partitions[id].replicas.iter();
-                replicas.map(move |broker| (*id, *broker, select(grows))).collect::<Vec<_>>()
+                replicas
+                    .map(move |broker| (*id, *broker, select(grows)))
+                    .collect::<Vec<_>>()
             };
             self.grows.iter().flat_map(replica_rates).collect()
         };
-        (self.snapshot.records_in_per_sec, self.snapshot.bytes_in_per_sec) =
-            (per_replica(|grows| grows.0), per_replica(|grows| grows.1));
+        (
+            self.snapshot.records_in_per_sec,
+            self.snapshot.bytes_in_per_sec,
+        ) = (per_replica(|grows| grows.0), per_replica(|grows| grows.1));
         self.snapshot.topology = Arc::new(self.topology);
         (self.snapshot, self.policy)
     }
@@ -197,40 +269,66 @@ impl SnapshotBuilder {
             ["ends", range, ref ends @ ..] => self.ends(range, ends),
             ["grows", range, records, bytes] => {
                 let rates = (records.parse().ok()?, bytes.parse().ok()?);
-                self.grows.extend(numbers(range).map(|number| (partition(number), rates)));
+                self.grows
+                    .extend(numbers(range).map(|number| (partition(number), rates)));
                 Some(())
             }
-            // The broker has several log directories, and Kafka's metadata names those of no replica yet.
-            ["unknown-dirs", broker] => {
-                self.snapshot.known_directories.insert(broker.parse().ok()?, Arc::default()).is_none().then_some(())
-            }
-            ["untested-release"] => self.snapshot.untested_releases.insert(KafkaRelease(99)).then_some(()),
-            ["cordoned", broker] => self.snapshot.cordoned.insert(broker.parse().ok()?).then_some(()),
+            // The broker has several log directories, and Kafka's metadata names those of no
+            // replica yet.
+            ["unknown-dirs", broker] => self
+                .snapshot
+                .known_directories
+                .insert(broker.parse().ok()?, Arc::default())
+                .is_none()
+                .then_some(()),
+            ["untested-release"] => self
+                .snapshot
+                .untested_releases
+                .insert(KafkaRelease(99))
+                .then_some(()),
+            ["cordoned", broker] => self
+                .snapshot
+                .cordoned
+                .insert(broker.parse().ok()?)
+                .then_some(()),
             ["load", broker, bytes_in] => {
-                self.bytes_in.insert(broker.parse().ok()?, bytes_in.parse().ok()?);
+                self.bytes_in
+                    .insert(broker.parse().ok()?, bytes_in.parse().ok()?);
                 Some(())
             }
-            [node, "sees", broker, reachability, ref rest @ ..] => self.sees(node, broker, reachability, rest),
-            [node, "metadata", broker, state, ref rest @ ..] => self.metadata_lag(node, broker, state, rest),
-            [node, "progress", broker, count] => self.progress(node, broker, count),
-            [node, "pauses", broker, count] => {
-                self.observation(node, broker, |observation| observation.long_pauses = count.parse().unwrap())
+            [node, "sees", broker, reachability, ref rest @ ..] => {
+                self.sees(node, broker, reachability, rest)
             }
+            [node, "metadata", broker, state, ref rest @ ..] => {
+                self.metadata_lag(node, broker, state, rest)
+            }
+            [node, "progress", broker, count] => self.progress(node, broker, count),
+            [node, "pauses", broker, count] => self.observation(node, broker, |observation| {
+                observation.long_pauses = count.parse().unwrap()
+            }),
             [node, "slow-answers", broker, delay] => {
-                self.observation(node, broker, |observation| observation.slow_answers = Some(span(delay)))
+                self.observation(node, broker, |observation| {
+                    observation.slow_answers = Some(span(delay))
+                })
             }
             [node, "cannot-connect", broker] => self.observation(node, broker, |observation| {
                 observation.new_connection_error = Some(ProbeError::ConnectionLimit);
             }),
             [node, "age", age] => self.report(node, |received| received.age = span(age)),
-            [node, "local-health", level] => {
-                self.report(node, |received| received.report.local_health = level.parse().unwrap())
-            }
+            [node, "local-health", level] => self.report(node, |received| {
+                received.report.local_health = level.parse().unwrap()
+            }),
             [node, "no-vote", broker] => self.report(node, |received| {
                 received.report.no_vote_on.insert(broker.parse().unwrap());
             }),
-            [node, "no-controller"] => self.report(node, |received| received.report.reaches_controller = false),
-            [node, "unheard"] => self.snapshot.reports.remove(&node.parse().ok()?).map(|_| ()),
+            [node, "no-controller"] => {
+                self.report(node, |received| received.report.reaches_controller = false)
+            }
+            [node, "unheard"] => self
+                .snapshot
+                .reports
+                .remove(&node.parse().ok()?)
+                .map(|_| ()),
             ["single-source"] => {
                 self.snapshot.topology_sources = [BrokerId(2)].into();
                 Some(())
@@ -244,7 +342,9 @@ impl SnapshotBuilder {
                 self.snapshot.missing.insert(no_answer).then_some(())
             }
             ["reassigning", range] => {
-                self.snapshot.reassigning.extend(numbers(range).map(partition));
+                self.snapshot
+                    .reassigning
+                    .extend(numbers(range).map(partition));
                 Some(())
             }
             [range, "led", leader, "of", list, "isr", isr, ref rest @ ..] => {
@@ -260,8 +360,15 @@ impl SnapshotBuilder {
         match *words {
             ["paused"] => constraints.paused = true,
             ["demoted", broker, _incident, until] => {
-                let cool_down = CoolDown { cause: FindingKind::BrokerCrashed, until: now.plus(span(until)) };
-                constraints.brokers.entry(broker.parse().ok()?).or_default().cool_down = Some(cool_down);
+                let cool_down = CoolDown {
+                    cause: FindingKind::BrokerCrashed,
+                    until: now.plus(span(until)),
+                };
+                constraints
+                    .brokers
+                    .entry(broker.parse().ok()?)
+                    .or_default()
+                    .cool_down = Some(cool_down);
             }
             ["suspected", broker] => {
                 constraints
@@ -277,23 +384,43 @@ impl SnapshotBuilder {
             // After the line of that broker's incident.
             ["open-request", broker, range, holder] => {
                 let partitions = numbers(range).map(partition).collect();
-                let request = OpenRequest { partitions, held_by: brokers(holder).collect() };
-                constraints.brokers.get_mut(&broker.parse().ok()?)?.open_requests.push(request);
+                let request = OpenRequest {
+                    partitions,
+                    held_by: brokers(holder).collect(),
+                };
+                constraints
+                    .brokers
+                    .get_mut(&broker.parse().ok()?)?
+                    .open_requests
+                    .push(request);
             }
             // The brokers that the controllers do not need.
             ["isolate", after, dispensable] => {
-                let (after, dispensable) = (Duration::from_millis(ms(after)), brokers(dispensable).collect());
+                let (after, dispensable) = (
+                    Duration::from_millis(ms(after)),
+                    brokers(dispensable).collect(),
+                );
                 constraints.isolation = Some(IsolationLimits { after, dispensable });
             }
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
                 let outage = BrokerOutage {
-                    phase: if ["acted", "unanswered"].contains(&acted) { Phase::Evacuated } else { Phase::Confirmed },
-                    removed_from_isr: (0..if acted == "idle" { 0 } else { 6 }).map(partition).collect(),
+                    phase: if ["acted", "unanswered"].contains(&acted) {
+                        Phase::Evacuated
+                    } else {
+                        Phase::Confirmed
+                    },
+                    removed_from_isr: (0..if acted == "idle" { 0 } else { 6 })
+                        .map(partition)
+                        .collect(),
                     has_unanswered_failover: acted == "unanswered",
                     ..BrokerOutage::new(id.parse::<IncidentId>().ok()?, kind_named(kind)?, now)
                 };
-                constraints.brokers.entry(broker.parse().ok()?).or_default().outage = Some(outage);
+                constraints
+                    .brokers
+                    .entry(broker.parse().ok()?)
+                    .or_default()
+                    .outage = Some(outage);
             }
             _ => return None,
         }
@@ -301,7 +428,10 @@ impl SnapshotBuilder {
     }
 
     fn broker(&mut self, name: &str, rest: &[&str]) -> Option<()> {
-        let mut registration = Registration { rack: None, state: BrokerState::Active };
+        let mut registration = Registration {
+            rack: None,
+            state: BrokerState::Active,
+        };
         let mut rest = rest.iter();
         while let Some(word) = rest.next() {
             match *word {
@@ -312,11 +442,20 @@ impl SnapshotBuilder {
                 _ => return None,
             }
         }
-        self.topology.brokers.insert(name.parse().ok()?, registration);
+        self.topology
+            .brokers
+            .insert(name.parse().ok()?, registration);
         Some(())
     }
 
-    fn partitions(&mut self, range: &str, leader: &str, list: &str, isr: &str, rest: &[&str]) -> Option<()> {
+    fn partitions(
+        &mut self,
+        range: &str,
+        leader: &str,
+        list: &str,
+        isr: &str,
+        rest: &[&str],
+    ) -> Option<()> {
         let mut partition_state = Partition {
             leader: (leader != "none").then(|| leader.parse().unwrap()),
             leader_epoch: LeaderEpoch(7),
@@ -337,13 +476,30 @@ impl SnapshotBuilder {
             }
         }
         for number in numbers(range) {
-            // Internal partitions belong to topic t9, all others to t1. The last `min` applies to the whole topic.
+            // Internal partitions belong to topic t9, all others to t1. The last `min` applies to
+            // the whole topic.
             let number_of_topic = if internal { 9 } else { 1 };
-            let id = PartitionId { topic: topic(number_of_topic), number };
-            let known_min = self.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
+            let id = PartitionId {
+                topic: topic(number_of_topic),
+                number,
+            };
+            let known_min = self
+                .topology
+                .topics
+                .get(&id.topic)
+                .and_then(|topic| topic.min_isr);
             let min_isr = min_isr.or(known_min).or(Some(1));
-            self.topology.topics.insert(id.topic, Topic { name: format!("t{number_of_topic}"), internal, min_isr });
-            let partition_state = partition_state.clone().with_epoch_after(self.topology.partitions.get(&id));
+            self.topology.topics.insert(
+                id.topic,
+                Topic {
+                    name: format!("t{number_of_topic}"),
+                    internal,
+                    min_isr,
+                },
+            );
+            let partition_state = partition_state
+                .clone()
+                .with_epoch_after(self.topology.partitions.get(&id));
             self.topology.partitions.insert(id, partition_state);
         }
         Some(())
@@ -367,12 +523,28 @@ impl SnapshotBuilder {
     }
 
     fn report(&mut self, node: &str, change: impl FnOnce(&mut ReceivedReport)) -> Option<()> {
-        self.snapshot.reports.get_mut(&node.parse().ok()?).map(change)
+        self.snapshot
+            .reports
+            .get_mut(&node.parse().ok()?)
+            .map(change)
     }
 
-    fn observation(&mut self, node: &str, broker: &str, change: impl FnOnce(&mut BrokerObservation)) -> Option<()> {
+    fn observation(
+        &mut self,
+        node: &str,
+        broker: &str,
+        change: impl FnOnce(&mut BrokerObservation),
+    ) -> Option<()> {
         let broker: BrokerId = broker.parse().ok()?;
-        self.report(node, |received| change(received.report.brokers.entry(broker).or_insert_with(healthy_observation)))
+        self.report(node, |received| {
+            change(
+                received
+                    .report
+                    .brokers
+                    .entry(broker)
+                    .or_insert_with(healthy_observation),
+            )
+        })
     }
 
     fn sees(&mut self, node: &str, broker: &str, reachability: &str, rest: &[&str]) -> Option<()> {
@@ -383,7 +555,9 @@ impl SnapshotBuilder {
             "timed-out" => Reachability::TimedOut,
             "recovering" => Reachability::Recovering,
             "denied" => Reachability::Unknown(ProbeError::Denied),
-            "login-refused" => Reachability::Unknown(ProbeError::LoginFailed(LoginFailure::CredentialsRefused)),
+            "login-refused" => {
+                Reachability::Unknown(ProbeError::LoginFailed(LoginFailure::CredentialsRefused))
+            }
             _ => return None,
         };
         let (unchanged_for, sent) = match rest {
@@ -405,13 +579,19 @@ impl SnapshotBuilder {
 
     fn metadata_lag(&mut self, node: &str, broker: &str, state: &str, rest: &[&str]) -> Option<()> {
         let (state, rest) = match (state, rest) {
-            ("lagging", [records, rest @ ..]) => (MetadataLagState::Lagging(records.parse().ok()?), rest),
+            ("lagging", [records, rest @ ..]) => {
+                (MetadataLagState::Lagging(records.parse().ok()?), rest)
+            }
             ("caught-up", rest) => (MetadataLagState::CaughtUp, rest),
             ("missing", rest) => (MetadataLagState::Missing, rest),
             ("unknown", rest) => (MetadataLagState::Unknown, rest),
             _ => return None,
         };
-        let records = if let ["records", records, ..] = rest { records.parse().ok()? } else { 0 };
+        let records = if let ["records", records, ..] = rest {
+            records.parse().ok()?
+        } else {
+            0
+        };
         let lagged = rest.last() == Some(&"once-lagging") || state.is_lagging();
         // Kafka writes two metadata records a second.
         let stalled_for = if let MetadataLagState::Lagging(behind) = state {
@@ -424,15 +604,27 @@ impl SnapshotBuilder {
             stalled_for,
             records_since_unreachable: records,
             lagged_since_unreachable: lagged,
-            caught_up_records: if state == MetadataLagState::CaughtUp { records } else { 0 },
+            caught_up_records: if state == MetadataLagState::CaughtUp {
+                records
+            } else {
+                0
+            },
         };
-        self.observation(node, broker, |observation| observation.metadata_lag = metadata_lag)
+        self.observation(node, broker, |observation| {
+            observation.metadata_lag = metadata_lag
+        })
     }
 
     fn progress(&mut self, node: &str, broker: &str, count: &str) -> Option<()> {
         let count: u32 = count.parse().ok()?;
-        let progress = if count == 0 { ClientTraffic::None } else { ClientTraffic::Active(count) };
-        self.observation(node, broker, |observation| observation.client_traffic = progress)
+        let progress = if count == 0 {
+            ClientTraffic::None
+        } else {
+            ClientTraffic::Active(count)
+        };
+        self.observation(node, broker, |observation| {
+            observation.client_traffic = progress
+        })
     }
 
     fn policy(&mut self, key: &str, value: &[&str]) -> Option<()> {
@@ -441,13 +633,21 @@ impl SnapshotBuilder {
             ("approve", []) => policy.mode = Mode::Approve,
             ("observe", []) => policy.mode = Mode::Observe,
             ("fast-failover", [setting]) => policy.act.fast_failover = setting.parse().ok()?,
-            ("request-max", [limit]) => policy.limits.partitions_per_request = limit.parse().ok()?,
+            ("request-max", [limit]) => {
+                policy.limits.partitions_per_request = limit.parse().ok()?
+            }
             ("batch", [limit]) => policy.limits.partitions_per_batch = limit.parse().ok()?,
             ("never", [broker]) => {
-                policy.score.promotion.insert(broker.parse().ok()?, PromotionRule::Never);
+                policy
+                    .score
+                    .promotion
+                    .insert(broker.parse().ok()?, PromotionRule::Never);
             }
             ("prefer", [broker]) => {
-                policy.score.promotion.insert(broker.parse().ok()?, PromotionRule::Prefer);
+                policy
+                    .score
+                    .promotion
+                    .insert(broker.parse().ok()?, PromotionRule::Prefer);
             }
             _ => return None,
         }
@@ -494,7 +694,9 @@ fn numbers(range: &str) -> RangeInclusive<i32> {
 }
 
 fn brokers(list: &str) -> impl Iterator<Item = BrokerId> + '_ {
-    list.split(',').filter(|id| *id != "-").map(|id| id.parse().unwrap())
+    list.split(',')
+        .filter(|id| *id != "-")
+        .map(|id| id.parse().unwrap())
 }
 
 fn ms(text: &str) -> u64 {

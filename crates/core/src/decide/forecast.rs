@@ -1,7 +1,8 @@
 //! Forecasts what stops if brokers fail.
 //!
-//! Kafka fences a failed broker, removes it from every ISR and elects a leader from what is left. The forecast applies
-//! these rules to the metadata, and it ignores the automatic unclean elections that a topic may allow.
+//! Kafka fences a failed broker, removes it from every ISR and elects a leader from what is left.
+//! The forecast applies these rules to the metadata, and it ignores the automatic unclean elections
+//! that a topic may allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,8 @@ pub struct Forecast {
     pub offline: Vec<PartitionId>,
     pub under_min_isr: Vec<PartitionId>,
     pub at_min_isr: Vec<PartitionId>,
-    /// Writes to them have stopped because of the failing broker, and work again when another one leads.
+    /// Writes to them have stopped because of the failing broker, and work again when another one
+    /// leads.
     pub relieved: Vec<PartitionId>,
 }
 
@@ -34,8 +36,8 @@ pub enum Consequence {
 }
 
 impl FreshFailures {
-    /// Returns what it means for a partition if the brokers fail for which `fails` is true. `present` is the result of
-    /// [`Self::outlook`].
+    /// Returns what it means for a partition if the brokers fail for which `fails` is true.
+    /// `present` is the result of [`Self::outlook`].
     pub fn consequence(
         &self,
         topology: &Topology,
@@ -43,10 +45,16 @@ impl FreshFailures {
         present: Outlook,
         fails: impl Fn(BrokerId) -> bool + Copy,
     ) -> Consequence {
-        let Some(leader) = row.1.leader else { return Consequence::Same(Availability::NoLeader) };
+        let Some(leader) = row.1.leader else {
+            return Consequence::Same(Availability::NoLeader);
+        };
         let then = self.settled(topology, row, fails);
         let has_leader = fails(leader) || !self.is_unusable(leader);
-        if !present.now.accepts_writes() && then.accepts_writes() && has_leader && !self.writes_wait(row, fails) {
+        if !present.now.accepts_writes()
+            && then.accepts_writes()
+            && has_leader
+            && !self.writes_wait(row, fails)
+        {
             return Consequence::Relief;
         }
         let before = match self.troubles.get(&leader) {
@@ -55,19 +63,26 @@ impl FreshFailures {
             Some(BrokerTrouble::DiskHangs) if fails(leader) => present.now,
             _ => present.settled,
         };
-        if then < before { Consequence::Worse(then) } else { Consequence::Same(then) }
+        if then < before {
+            Consequence::Worse(then)
+        } else {
+            Consequence::Same(then)
+        }
     }
 
     /// Forecasts what changes if all these brokers fail.
     pub fn forecast(&self, topology: &Topology, failed: &BTreeSet<BrokerId>) -> Forecast {
         let together = failed.iter().map(|broker| (*broker, ())).collect();
-        self.forecast_each(topology, &together).remove(&()).unwrap_or_default()
+        self.forecast_each(topology, &together)
+            .remove(&())
+            .unwrap_or_default()
     }
 
-    /// Forecasts the failure of each group of brokers, such as each rack. `groups` contains the group of each broker.
+    /// Forecasts the failure of each group of brokers, such as each rack. `groups` contains the
+    /// group of each broker.
     ///
-    /// For 20,000 partitions on 30 brokers, this takes about 10 ms, because it examines a partition only for the
-    /// groups in its ISR.
+    /// For 20,000 partitions on 30 brokers, this takes about 10 ms, because it examines a partition
+    /// only for the groups in its ISR.
     pub fn forecast_each<G: Ord + Clone>(
         &self,
         topology: &Topology,
@@ -75,20 +90,33 @@ impl FreshFailures {
     ) -> BTreeMap<G, Forecast> {
         // Numbers are compared faster than names.
         let names: BTreeSet<&G> = groups.values().collect();
-        let numbers: BTreeMap<&G, usize> = names.iter().enumerate().map(|(number, name)| (*name, number)).collect();
-        let group_of: BTreeMap<BrokerId, usize> =
-            groups.iter().filter_map(|(broker, group)| Some((*broker, *numbers.get(group)?))).collect();
+        let numbers: BTreeMap<&G, usize> = names
+            .iter()
+            .enumerate()
+            .map(|(number, name)| (*name, number))
+            .collect();
+        let group_of: BTreeMap<BrokerId, usize> = groups
+            .iter()
+            .filter_map(|(broker, group)| Some((*broker, *numbers.get(group)?)))
+            .collect();
         let mut forecasts = vec![Forecast::default(); names.len()];
         let mut in_isr: Vec<usize> = Vec::new();
         for row in topology.partitions_with_topics() {
             let (id, partition, _) = row;
             in_isr.clear();
-            in_isr.extend(partition.isr.iter().filter_map(|broker| group_of.get(broker).copied()));
+            in_isr.extend(
+                partition
+                    .isr
+                    .iter()
+                    .filter_map(|broker| group_of.get(broker).copied()),
+            );
             in_isr.sort_unstable();
             in_isr.dedup();
             let present = self.outlook(topology, row);
             for group in &in_isr {
-                let Some(forecast) = forecasts.get_mut(*group) else { continue };
+                let Some(forecast) = forecasts.get_mut(*group) else {
+                    continue;
+                };
                 let fails = |broker: BrokerId| group_of.get(&broker) == Some(group);
                 forecast.add(*id, self.consequence(topology, row, present, fails));
             }
@@ -99,28 +127,48 @@ impl FreshFailures {
 
 /// Returns each broker as a group of its own, for [`forecast_each`].
 pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
-    topology.brokers.keys().map(|broker| (*broker, *broker)).collect()
+    topology
+        .brokers
+        .keys()
+        .map(|broker| (*broker, *broker))
+        .collect()
 }
 
 /// Returns the rack of each broker that has one, for [`forecast_each`].
 pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
     let brokers = topology.brokers.iter();
-    brokers.filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?))).collect()
+    brokers
+        .filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?)))
+        .collect()
 }
 
 /// Returns these brokers and the brokers in these racks. Errors: one of them does not exist.
-pub fn brokers_of(targets: &BTreeSet<FailureTarget>, topology: &Topology) -> Result<BTreeSet<BrokerId>, NotFound> {
+pub fn brokers_of(
+    targets: &BTreeSet<FailureTarget>,
+    topology: &Topology,
+) -> Result<BTreeSet<BrokerId>, NotFound> {
     let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
     for (broker, registration) in &topology.brokers {
         members.insert(FailureTarget::Broker(*broker), vec![*broker]);
         if let Some(rack) = &registration.rack {
-            members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
+            members
+                .entry(FailureTarget::Rack(rack.clone()))
+                .or_default()
+                .push(*broker);
         }
     }
     if let Some(unknown) = targets.iter().find(|target| !members.contains_key(*target)) {
-        return Err(NotFound::FailureTarget { target: unknown.clone(), known: members.into_keys().collect() });
+        return Err(NotFound::FailureTarget {
+            target: unknown.clone(),
+            known: members.into_keys().collect(),
+        });
     }
-    Ok(targets.iter().filter_map(|target| members.get(target)).flatten().copied().collect())
+    Ok(targets
+        .iter()
+        .filter_map(|target| members.get(target))
+        .flatten()
+        .copied()
+        .collect())
 }
 
 /// Counts sorted partitions by the names of their topics.
@@ -135,7 +183,11 @@ pub fn topic_counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCou
 
 impl Forecast {
     /// Returns the forecast for people. `failed` are the brokers and racks that it is about.
-    pub fn by_topic(&self, failed: BTreeSet<FailureTarget>, topology: &Topology) -> FailureForecast {
+    pub fn by_topic(
+        &self,
+        failed: BTreeSet<FailureTarget>,
+        topology: &Topology,
+    ) -> FailureForecast {
         FailureForecast {
             failed,
             offline: topic_counts(topology, &self.offline),
@@ -171,21 +223,33 @@ mod tests {
 
     const RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack b\n";
 
-    /// Compares the partitions that are offline, under and at min ISR after the failure with `expected`.
+    /// Compares the partitions that are offline, under and at min ISR after the failure with
+    /// `expected`.
     fn check(partitions: &str, failed: &[i32], expected: [&[i32]; 3]) {
         let topology = parse(&format!("{RACKS}{partitions}")).0.topology;
-        let forecast = FreshFailures::default().forecast(&topology, &failed.iter().copied().map(BrokerId).collect());
-        assert_eq!(numbers(&forecast), expected.map(<[i32]>::to_vec), "{partitions} without {failed:?}");
+        let forecast = FreshFailures::default()
+            .forecast(&topology, &failed.iter().copied().map(BrokerId).collect());
+        assert_eq!(
+            numbers(&forecast),
+            expected.map(<[i32]>::to_vec),
+            "{partitions} without {failed:?}"
+        );
     }
 
     fn numbers(forecast: &Forecast) -> [Vec<i32>; 3] {
-        [&forecast.offline, &forecast.under_min_isr, &forecast.at_min_isr]
-            .map(|list| list.iter().map(|id| id.number).collect())
+        [
+            &forecast.offline,
+            &forecast.under_min_isr,
+            &forecast.at_min_isr,
+        ]
+        .map(|list| list.iter().map(|id| id.number).collect())
     }
 
     #[test]
     fn failure_leaves_partitions_at_under_or_without_isr() {
-        let partitions = "p0 led b1 of 1,2,3 isr 1,2,3 min 2\np1 led b1 of 1,2,3 isr 1,2\np2 led b1 of 1 isr 1\n";
+        let partitions = "p0 led b1 of 1,2,3 isr 1,2,3 min 2\n\
+                          p1 led b1 of 1,2,3 isr 1,2\n\
+                          p2 led b1 of 1 isr 1\n";
         check(partitions, &[], [&[], &[], &[]]);
         check(partitions, &[1], [&[2], &[1], &[0]]);
         check(partitions, &[3], [&[], &[], &[0]]);
@@ -195,52 +259,123 @@ mod tests {
 
     #[test]
     fn partition_that_is_already_worse_is_not_counted_again() {
-        check("p0 led b1 of 1,2,3 isr 1 min 2\np1 led none of 2,3 isr 3\n", &[3], [&[], &[], &[]]);
-        check("p0 led b1 of 1,2,3 isr 1 min 2\np1 led none of 2,3 isr 3\n", &[1, 3], [&[0], &[], &[]]);
+        check(
+            "p0 led b1 of 1,2,3 isr 1 min 2\np1 led none of 2,3 isr 3\n",
+            &[3],
+            [&[], &[], &[]],
+        );
+        check(
+            "p0 led b1 of 1,2,3 isr 1 min 2\np1 led none of 2,3 isr 3\n",
+            &[1, 3],
+            [&[0], &[], &[]],
+        );
     }
 
     #[test]
     fn active_eligible_replica_leads_if_the_isr_is_lost() {
-        check("p0 led b1 of 1,2,3 isr 1 elr 2 min 2\n", &[1], [&[], &[], &[]]);
-        check("p0 led b1 of 1,2,3 isr 1 elr 2 min 2\n", &[1, 2], [&[0], &[], &[]]);
-        check("broker b2 fenced\np0 led b1 of 1,2,3 isr 1 elr 2 min 2\n", &[1], [&[0], &[], &[]]);
+        check(
+            "p0 led b1 of 1,2,3 isr 1 elr 2 min 2\n",
+            &[1],
+            [&[], &[], &[]],
+        );
+        check(
+            "p0 led b1 of 1,2,3 isr 1 elr 2 min 2\n",
+            &[1, 2],
+            [&[0], &[], &[]],
+        );
+        check(
+            "broker b2 fenced\np0 led b1 of 1,2,3 isr 1 elr 2 min 2\n",
+            &[1],
+            [&[0], &[], &[]],
+        );
     }
 
     #[test]
     fn groups_are_forecast_as_if_each_failed_alone() {
-        let topology =
-            parse(&format!("{RACKS}p0 led b1 of 1,2,3 isr 1,2,3 min 2\np1 led b2 of 2,3 isr 2,3\n")).0.topology;
+        let topology = parse(&format!(
+            "{RACKS}p0 led b1 of 1,2,3 isr 1,2,3 min 2\np1 led b2 of 2,3 isr 2,3\n"
+        ))
+        .0
+        .topology;
         let nothing = FreshFailures::default();
         let by_rack = nothing.forecast_each(&topology, &racks(&topology));
-        let by_rack: Vec<_> = by_rack.iter().map(|(rack, forecast)| (rack.0.as_str(), numbers(forecast))).collect();
-        assert_eq!(by_rack, [("a", [vec![], vec![], vec![0]]), ("b", [vec![1], vec![0], vec![]])]);
+        let by_rack: Vec<_> = by_rack
+            .iter()
+            .map(|(rack, forecast)| (rack.0.as_str(), numbers(forecast)))
+            .collect();
+        assert_eq!(
+            by_rack,
+            [
+                ("a", [vec![], vec![], vec![0]]),
+                ("b", [vec![1], vec![0], vec![]])
+            ]
+        );
         for (broker, alone) in nothing.forecast_each(&topology, &single_brokers(&topology)) {
-            assert_eq!(alone, nothing.forecast(&topology, &[broker].into()), "{broker}");
+            assert_eq!(
+                alone,
+                nothing.forecast(&topology, &[broker].into()),
+                "{broker}"
+            );
         }
     }
 
-    /// Forecasts the failure of b1 while b2 is down, and while these followers do not copy partition 0.
+    /// Forecasts the failure of b1 while b2 is down, and while these followers do not copy
+    /// partition 0.
     fn check_fresh(partition: &str, down: &[i32], not_copying: &[i32], expected: [usize; 4]) {
         let topology = parse(&format!("{RACKS}p0 {partition}")).0.topology;
-        let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<BTreeSet<BrokerId>>();
+        let brokers = |ids: &[i32]| {
+            ids.iter()
+                .copied()
+                .map(BrokerId)
+                .collect::<BTreeSet<BrokerId>>()
+        };
         let id = *topology.partitions.keys().next().unwrap();
         let stuck = [(id, brokers(not_copying))].into();
-        let troubles = down.iter().map(|id| (BrokerId(*id), BrokerTrouble::Down)).collect();
-        let fresh = FreshFailures { troubles, not_copying: stuck, ..FreshFailures::default() };
-        let Forecast { offline, under_min_isr, at_min_isr, relieved } = fresh.forecast(&topology, &brokers(&[1]));
+        let troubles = down
+            .iter()
+            .map(|id| (BrokerId(*id), BrokerTrouble::Down))
+            .collect();
+        let fresh = FreshFailures {
+            troubles,
+            not_copying: stuck,
+            ..FreshFailures::default()
+        };
+        let Forecast {
+            offline,
+            under_min_isr,
+            at_min_isr,
+            relieved,
+        } = fresh.forecast(&topology, &brokers(&[1]));
         let counts = [offline, under_min_isr, at_min_isr, relieved].map(|list| list.len());
-        assert_eq!(counts, expected, "{partition}, {down:?} down, {not_copying:?} do not copy");
+        assert_eq!(
+            counts, expected,
+            "{partition}, {down:?} down, {not_copying:?} do not copy"
+        );
     }
 
     #[test]
     fn leader_from_which_nobody_copies_stops_each_partition_that_it_gets() {
         let lines = "p0 led b2 of 2,1,3 isr 1,2,3 min 2\np1 led b1 of 1,2,3 isr 1 elr 2,3 min 2\n";
         let topology = parse(&format!("{RACKS}{lines}")).0.topology;
-        let culprits = ReplicationCulprits { leaders: [BrokerId(1)].into(), ..ReplicationCulprits::default() };
-        let fresh = FreshFailures { culprits, ..FreshFailures::default() };
+        let culprits = ReplicationCulprits {
+            leaders: [BrokerId(1)].into(),
+            ..ReplicationCulprits::default()
+        };
+        let fresh = FreshFailures {
+            culprits,
+            ..FreshFailures::default()
+        };
         let without = |broker| fresh.forecast(&topology, &[BrokerId(broker)].into());
-        assert_eq!(numbers(&without(2)), [vec![], vec![0], vec![]], "b1 is next in the list");
-        assert_eq!(without(1).relieved.len(), 1, "b2 or b3 can lead p1, and the other one copies from it");
+        assert_eq!(
+            numbers(&without(2)),
+            [vec![], vec![0], vec![]],
+            "b1 is next in the list"
+        );
+        assert_eq!(
+            without(1).relieved.len(),
+            1,
+            "b2 or b3 can lead p1, and the other one copies from it"
+        );
     }
 
     #[test]
@@ -261,8 +396,18 @@ mod tests {
 
     #[test]
     fn failure_of_a_leader_without_followers_is_a_relief() {
-        check_fresh("led b1 of 1,2,3 isr 1,2,3 min 2", &[], &[2, 3], [0, 0, 0, 1]);
+        check_fresh(
+            "led b1 of 1,2,3 isr 1,2,3 min 2",
+            &[],
+            &[2, 3],
+            [0, 0, 0, 1],
+        );
         check_fresh("led b1 of 1,2,3 isr 1,2,3 min 2", &[2], &[3], [0, 0, 0, 0]);
-        check_fresh("led b3 of 1,2,3 isr 1,2,3 min 2", &[], &[1, 2], [0, 0, 0, 0]);
+        check_fresh(
+            "led b3 of 1,2,3 isr 1,2,3 min 2",
+            &[],
+            &[1, 2],
+            [0, 0, 0, 0],
+        );
     }
 }

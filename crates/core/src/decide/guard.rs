@@ -1,7 +1,8 @@
 //! The guard: checks whether a plan may run, and checks each step again just before it is sent.
 //!
-//! It shares no code with `plan` or `votes` and counts everything again from the snapshot, so that a single bug cannot
-//! both create a bad plan and let it pass. Each reason to hold a plan is an [`Objection`].
+//! It shares no code with `plan` or `votes` and counts everything again from the snapshot, so that
+//! a single bug cannot both create a bad plan and let it pass. Each reason to hold a plan is an
+//! [`Objection`].
 
 mod context;
 mod moves;
@@ -12,7 +13,9 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use self::context::{GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers};
+use self::context::{
+    GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
+};
 use super::policy::{Mode, Policy};
 use tanist_model::broker_record::Suspicion;
 use tanist_model::change::ChangeStep;
@@ -31,7 +34,12 @@ pub const DATA_LOSS_APPROVERS: u8 = 2;
 type Objections = BTreeSet<Objection>;
 
 /// Checks a whole plan before it is committed.
-pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardRuling {
+pub fn guard(
+    plan: &Plan,
+    finding: Option<&Finding>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> GuardRuling {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
     check_readiness(&context, &mut objections);
@@ -56,12 +64,13 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     }
 }
 
-/// Checks one step just before it is sent. The running plan does not count as an objection to its own steps.
+/// Checks one step just before it is sent. The running plan does not count as an objection to its
+/// own steps.
 ///
-/// Since the plan was checked, the broker may have returned, another one may have failed, or an operator may have
-/// paused Tanist. So each step is checked against a new snapshot (invariant 3), and an objection stops the plan
-/// (invariant 9). The metadata in that snapshot can still be some seconds old, so the actuator reads the step's
-/// partitions once more.
+/// Since the plan was checked, the broker may have returned, another one may have failed, or an
+/// operator may have paused Tanist. So each step is checked against a new snapshot (invariant 3),
+/// and an objection stops the plan (invariant 9). The metadata in that snapshot can still be some
+/// seconds old, so the actuator reads the step's partitions once more.
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
@@ -83,8 +92,8 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
 
 /// Returns an objection if too many brokers are unreachable.
 ///
-/// The reports of nodes in poor health count here. If most brokers are down, no node may vote, and Tanist still needs
-/// to give the reason for not acting.
+/// The reports of nodes in poor health count here. If most brokers are down, no node may vote, and
+/// Tanist still needs to give the reason for not acting.
 pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
     let context = GuardContext { snapshot, policy };
     blast_radius_objection(&reported_unreachable(&context), &context)
@@ -92,7 +101,11 @@ pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Obje
 
 fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
     let policy = context.policy;
-    let risk = plan.steps.iter().map(|step| step.action.risk()).fold(plan.risk, Risk::max);
+    let risk = plan
+        .steps
+        .iter()
+        .map(|step| step.action.risk())
+        .fold(plan.risk, Risk::max);
     let needs = |approvals_needed| GuardRuling::NeedsApproval {
         risk,
         approvals_needed,
@@ -102,112 +115,185 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         // People approve a change as a whole, before its first step.
         _ if matches!(plan.origin, Origin::Change { .. }) => GuardRuling::Allowed,
         // It only takes back an approved failback that has stopped writes.
-        _ if matches!(&plan.origin, Origin::Undo { by: Actor::Tanist, .. }) => GuardRuling::Allowed,
+        _ if matches!(
+            &plan.origin,
+            Origin::Undo {
+                by: Actor::Tanist,
+                ..
+            }
+        ) =>
+        {
+            GuardRuling::Allowed
+        }
         (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
-        _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => needs(1),
+        _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => {
+            needs(1)
+        }
         (Mode::Observe | Mode::Auto, _)
-            if plan.isolated_broker().is_some_and(|broker| is_safe_to_isolate(broker, context)) =>
+            if plan
+                .isolated_broker()
+                .is_some_and(|broker| is_safe_to_isolate(broker, context)) =>
         {
             GuardRuling::Allowed
         }
         (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
         _ if is_doubtful(plan, context) => needs(1),
-        _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => needs(1),
+        _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => {
+            needs(1)
+        }
         // In mode `observe`, show what `auto` would do.
         (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => GuardRuling::Allowed,
     }
 }
 
-/// Returns whether the end of a broker's process can do no further harm, so that no person has to approve its isolation.
+/// Returns whether the end of a broker's process can do no further harm, so that no person has to
+/// approve its isolation.
 ///
-/// Kafka must agree that the broker hangs, because Tanist's own network can be the reason for its silence: for all of
-/// `isolate.after`, the broker has fetched no metadata record and has joined no ISR, and it is in none now.
+/// Kafka must agree that the broker hangs, because Tanist's own network can be the reason for its
+/// silence: for all of `isolate.after`, the broker has fetched no metadata record and has joined no
+/// ISR, and it is in none now.
 ///
-/// If the broker still leads, it may have the only complete copy of a partition, and records that are not on its disk yet. If
-/// another broker has failed too, the cause may be the network or a shared storage, and Tanist would end one broker after the
-/// other. And a broker that is also a controller may be needed for their majority.
+/// If the broker still leads, it may have the only complete copy of a partition, and records that
+/// are not on its disk yet. If another broker has failed too, the cause may be the network or a
+/// shared storage, and Tanist would end one broker after the other. And a broker that is also a
+/// controller may be needed for their majority.
 fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
-    let Snapshot { constraints, loads, topology, .. } = context.snapshot;
-    let Some(limits) = &constraints.isolation else { return false };
+    let Snapshot {
+        constraints,
+        loads,
+        topology,
+        ..
+    } = context.snapshot;
+    let Some(limits) = &constraints.isolation else {
+        return false;
+    };
 
     let is_down = |other: &BrokerId| {
         let has_replicas = loads.get(other).is_some_and(|load| 0 < load.replicas);
-        has_replicas && (!topology.is_active(*other) || context.reachable_votes(*other) < context.votes_needed())
+        has_replicas
+            && (!topology.is_active(*other)
+                || context.reachable_votes(*other) < context.votes_needed())
     };
     // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
-    let is_last_copy = |partition: &Partition| partition.elr.contains(&broker) || partition.isr.iter().eq([&broker]);
+    let is_last_copy = |partition: &Partition| {
+        partition.elr.contains(&broker) || partition.isr.iter().eq([&broker])
+    };
     let mut others = topology.brokers.keys().filter(|other| **other != broker);
-    loads.get(&broker).is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0)
+    loads
+        .get(&broker)
+        .is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0)
         && context.has_stalled_for(broker, limits.after)
         && !topology.partitions.values().any(is_last_copy)
-        && !others.any(|other| is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true))
+        && !others.any(|other| {
+            is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true)
+        })
         && limits.dispensable.contains(&broker)
 }
 
 /// Returns whether a person must decide about a plan, also in mode `auto`.
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
-        Origin::Finding { .. } => plan
-            .failed_brokers()
-            .any(|(broker, kind)| kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)),
+        Origin::Finding { .. } => plan.failed_brokers().any(|(broker, kind)| {
+            kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
+        }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
 }
 
-/// A broker with a gray failure works in part, so a wrong plan takes away something that clients use.
+/// A broker with a gray failure works in part, so a wrong plan takes away something that clients
+/// use.
 ///
-/// That is more likely if the evidence is not certain, and if another broker has failed too: healthy brokers then have to catch
-/// up, and look slow. A follower that falls behind again and again would pause writes with each removal. And producers with
-/// acks=1 do not wait for followers, so a new leader would delete their records without helping them.
-fn is_gray_failover_doubtful(kind: FindingKind, broker: BrokerId, context: &GuardContext<'_>) -> bool {
+/// That is more likely if the evidence is not certain, and if another broker has failed too:
+/// healthy brokers then have to catch up, and look slow. A follower that falls behind again and
+/// again would pause writes with each removal. And producers with acks=1 do not wait for followers,
+/// so a new leader would delete their records without helping them.
+fn is_gray_failover_doubtful(
+    kind: FindingKind,
+    broker: BrokerId,
+    context: &GuardContext<'_>,
+) -> bool {
     let snapshot = context.snapshot;
-    let is_certain = context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain) >= context.votes_needed();
+    let is_certain = context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain)
+        >= context.votes_needed();
     let deletes_records = context.gray_votes(broker, |seen| seen.acks_one_records > 0) > 0;
 
-    let cool_down = snapshot.constraints.brokers.get(&broker).and_then(|record| record.cool_down);
+    let cool_down = snapshot
+        .constraints
+        .brokers
+        .get(&broker)
+        .and_then(|record| record.cool_down);
     let is_slow_again = kind == FindingKind::SlowFollower
-        && snapshot.outage(broker).is_none_or(|outage| !outage.has_had_plan())
-        && cool_down.is_some_and(|cool_down| cool_down.cause == kind && snapshot.taken_at < cool_down.until);
+        && snapshot
+            .outage(broker)
+            .is_none_or(|outage| !outage.has_had_plan())
+        && cool_down.is_some_and(|cool_down| {
+            cool_down.cause == kind && snapshot.taken_at < cool_down.until
+        });
 
     !is_certain || deletes_records || is_slow_again || has_other_failure(kind, broker, context)
 }
 
-/// Returns whether partitions wait for another failed broker. Brokers that have been replaced do not count, and a rack whose
-/// brokers all have the same gray failure is one failure.
+/// Returns whether partitions wait for another failed broker. Brokers that have been replaced do
+/// not count, and a rack whose brokers all have the same gray failure is one failure.
 fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let unreachable = unreachable_brokers(context);
     let mut same_failure = BTreeSet::from([broker]);
 
-    for (other, load) in context.snapshot.loads.iter().filter(|(other, _)| **other != broker) {
-        let holds_back_writes = load.partitions_led > 0 || load.shared_isrs > 0 && context.is_lagging(*other);
+    for (other, load) in context
+        .snapshot
+        .loads
+        .iter()
+        .filter(|(other, _)| **other != broker)
+    {
+        let holds_back_writes =
+            load.partitions_led > 0 || load.shared_isrs > 0 && context.is_lagging(*other);
         if !holds_back_writes {
             continue;
         }
         if context.gray_votes(*other, |seen| seen.kind == kind) >= context.votes_needed() {
             same_failure.insert(*other);
-        } else if unreachable.contains(other) || context.gray_votes(*other, |_| true) >= context.votes_needed() {
+        } else if unreachable.contains(other)
+            || context.gray_votes(*other, |_| true) >= context.votes_needed()
+        {
             return true;
         }
     }
 
-    let has_rack = context.snapshot.topology.brokers.get(&broker).is_some_and(|known| known.rack.is_some());
-    same_failure.len() > 1 && (!has_rack || blast_radius_objection(&same_failure, context).is_some())
+    let has_rack = context
+        .snapshot
+        .topology
+        .brokers
+        .get(&broker)
+        .is_some_and(|known| known.rack.is_some());
+    same_failure.len() > 1
+        && (!has_rack || blast_radius_objection(&same_failure, context).is_some())
 }
 
-/// A trial with a suspected broker is left to a person if it could prove nothing, or if its failure would cost more than a pause.
+/// A trial with a suspected broker is left to a person if it could prove nothing, or if its failure
+/// would cost more than a pause.
 fn is_trial_doubtful(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let snapshot = context.snapshot;
-    let mut first_moves = plan.steps.iter().take(1).flat_map(|step| step.action.moves());
-    let Some(trial) = first_moves.find(|moved| moved.new_leader == broker && moved.leader != Some(broker)) else {
+    let mut first_moves = plan
+        .steps
+        .iter()
+        .take(1)
+        .flat_map(|step| step.action.moves());
+    let Some(trial) =
+        first_moves.find(|moved| moved.new_leader == broker && moved.leader != Some(broker))
+    else {
         return false;
     };
 
-    let is_written = trial
-        .partitions
-        .iter()
-        .all(|id| trial.leader.and_then(|leader| snapshot.records_in_per_sec.get(&id, leader)).is_some());
-    context.suspicions(broker).any(|suspicion| suspicion != Suspicion::FollowersCutOff || !is_written)
+    let is_written = trial.partitions.iter().all(|id| {
+        trial
+            .leader
+            .and_then(|leader| snapshot.records_in_per_sec.get(&id, leader))
+            .is_some()
+    });
+    context
+        .suspicions(broker)
+        .any(|suspicion| suspicion != Suspicion::FollowersCutOff || !is_written)
 }
 
 fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
@@ -219,7 +305,10 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     if !own.is_some_and(|received| received.report.reaches_controller) {
         objections.insert(Objection::ControllerUnreachable);
     }
-    let (age, limit) = (snapshot.topology_age, context.policy.limits.topology_age_max);
+    let (age, limit) = (
+        snapshot.topology_age,
+        context.policy.limits.topology_age_max,
+    );
     if limit < age {
         objections.insert(Objection::StaleSnapshot { age, limit });
     }
@@ -227,12 +316,14 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
 
 /// Objects to metadata from a single broker, unless no other broker could be asked.
 ///
-/// A broker that is cut off from the controllers still answers, but with old leaders and ISRs. The age of the reading
-/// does not show this, so Tanist reads from two brokers (decision 12). If only one broker is reachable, waiting for a
-/// second would hold every plan.
+/// A broker that is cut off from the controllers still answers, but with old leaders and ISRs. The
+/// age of the reading does not show this, so Tanist reads from two brokers (decision 12). If only
+/// one broker is reachable, waiting for a second would hold every plan.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
     let sources = &context.snapshot.topology_sources;
-    let (Some(source), 1) = (sources.first().copied(), sources.len()) else { return };
+    let (Some(source), 1) = (sources.first().copied(), sources.len()) else {
+        return;
+    };
     let brokers = context.snapshot.topology.brokers.keys();
     if brokers
         .filter(|broker| context.votes_needed() <= context.reachable_votes(**broker))
@@ -242,11 +333,12 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
     }
 }
 
-/// A failover that arrives late sets the replicas that its partitions had. It would undo a failback, and turn a reassignment
-/// into the loss of replicas. If its failed broker is unregistered by then, that broker loses all of them.
+/// A failover that arrives late sets the replicas that its partitions had. It would undo a
+/// failback, and turn a reassignment into the loss of replicas. If its failed broker is
+/// unregistered by then, that broker loses all of them.
 ///
-/// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5). Elections and cancels
-/// that answer a failure do not wait.
+/// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5).
+/// Elections and cancels that answer a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let can_wait = match &plan.origin {
         Origin::Finding { .. } | Origin::Isolation { .. } => false,
@@ -256,21 +348,51 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
     let conflicts = |step: &Step, open: &PartitionSet| match &step.action {
         Action::Unregister { broker } => {
             let partitions = &context.snapshot.topology.partitions;
-            open.iter().any(|id| partitions.get(&id).is_some_and(|partition| partition.replicas.contains(broker)))
+            open.iter().any(|id| {
+                partitions
+                    .get(&id)
+                    .is_some_and(|partition| partition.replicas.contains(broker))
+            })
         }
-        Action::Change(ChangeStep::Reassign { partitions }) => {
-            partitions.iter().any(|change| open.contains(&change.partition))
+        Action::Change(ChangeStep::Reassign { partitions }) => partitions
+            .iter()
+            .any(|change| open.contains(&change.partition)),
+        action => {
+            can_wait
+                && action
+                    .moves()
+                    .iter()
+                    .any(|moved| moved.partitions.iter().any(|id| open.contains(&id)))
         }
-        action => can_wait && action.moves().iter().any(|moved| moved.partitions.iter().any(|id| open.contains(&id))),
     };
-    let requests = context.snapshot.constraints.brokers.values().flat_map(|record| &record.open_requests);
-    for request in requests.filter(|request| plan.steps.iter().any(|step| conflicts(step, &request.partitions))) {
-        let OpenRequest { partitions, held_by } = request.clone();
-        objections.insert(Objection::OpenRequest { partitions, held_by });
+    let requests = context
+        .snapshot
+        .constraints
+        .brokers
+        .values()
+        .flat_map(|record| &record.open_requests);
+    for request in requests.filter(|request| {
+        plan.steps
+            .iter()
+            .any(|step| conflicts(step, &request.partitions))
+    }) {
+        let OpenRequest {
+            partitions,
+            held_by,
+        } = request.clone();
+        objections.insert(Objection::OpenRequest {
+            partitions,
+            held_by,
+        });
     }
 }
 
-fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'_>, objections: &mut Objections) {
+fn check_origin(
+    plan: &Plan,
+    finding: Option<&Finding>,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     match &plan.origin {
         Origin::Finding { kind, broker } => {
             if finding.is_none_or(|finding| (finding.kind, finding.broker) != (*kind, *broker)) {
@@ -300,15 +422,21 @@ fn check_failure(
 ) {
     check_maintenance(broker, context, objections);
     if kind.is_gray() {
-        return check_precondition(&Precondition::StillFailing(broker, kind), context, objections);
+        return check_precondition(
+            &Precondition::StillFailing(broker, kind),
+            context,
+            objections,
+        );
     }
     check_precondition(&Precondition::StillUnreachable(broker), context, objections);
-    // If the broker's partitions still gain records, some clients reach it, and a failover would interrupt
-    // them. Seeing that takes two readings of the log ends. Tanist skips the check if the broker is probably
-    // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
-    // alive after all, it is back in the ISRs within 2 s (decision 4).
-    let refused_and_unclassified = kind == FindingKind::LeaderUnreachable && context.mostly_refused(broker);
-    let seems_dead = kind != FindingKind::ClientListenerUnreachable && context.is_unreachable_and_lagging(broker);
+    // If the broker's partitions still gain records, some clients reach it, and a failover would
+    // interrupt them. Seeing that takes two readings of the log ends. Tanist skips the check if the
+    // broker is probably dead: it lags in the metadata log, or it refuses connections and the cause
+    // is not known yet. If it is alive after all, it is back in the ISRs within 2 s (decision 4).
+    let refused_and_unclassified =
+        kind == FindingKind::LeaderUnreachable && context.mostly_refused(broker);
+    let seems_dead = kind != FindingKind::ClientListenerUnreachable
+        && context.is_unreachable_and_lagging(broker);
     if !refused_and_unclassified && !seems_dead {
         check_client_traffic(plan, broker, context, objections);
     }
@@ -316,9 +444,9 @@ fn check_failure(
 
 /// Objects if too many brokers, or brokers in several racks, are unreachable at once.
 ///
-/// The nodes cannot tell such an outage from a fault in their own network. In that case, Tanist would take healthy
-/// brokers out of the ISRs, so it does not act (invariant 5). If the brokers are really dead, Kafka fences them itself,
-/// and clients wait as long as they would without Tanist.
+/// The nodes cannot tell such an outage from a fault in their own network. In that case, Tanist
+/// would take healthy brokers out of the ISRs, so it does not act (invariant 5). If the brokers are
+/// really dead, Kafka fences them itself, and clients wait as long as they would without Tanist.
 fn check_blast_radius(context: &GuardContext<'_>, objections: &mut Objections) {
     let unreachable = unreachable_brokers(context);
     objections.extend(blast_radius_objection(&unreachable, context));
@@ -347,28 +475,46 @@ fn check_named_brokers<'a>(
 }
 
 /// Adds the objection if it applies to any partitions.
-fn object_to(partitions: Vec<PartitionId>, objection: fn(PartitionSet) -> Objection, objections: &mut Objections) {
+fn object_to(
+    partitions: Vec<PartitionId>,
+    objection: fn(PartitionSet) -> Objection,
+    objections: &mut Objections,
+) {
     if !partitions.is_empty() {
         objections.insert(objection(partitions.into_iter().collect()));
     }
 }
 
-fn check_client_traffic(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+fn check_client_traffic(
+    plan: &Plan,
+    broker: BrokerId,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     // The nodes watch only the topics of users.
     let topics = &context.snapshot.topology.topics;
     let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-    let mut taken = moves.filter(|moved| moved.leader == Some(broker)).flat_map(|moved| moved.partitions.iter());
-    let takes_user_partitions = taken.any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
+    let mut taken = moves
+        .filter(|moved| moved.leader == Some(broker))
+        .flat_map(|moved| moved.partitions.iter());
+    let takes_user_partitions =
+        taken.any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
 
     objections.extend(match context.client_traffic(broker) {
-        ClientTraffic::Active(active_partitions) => Some(Objection::ClientTraffic { active_partitions }),
+        ClientTraffic::Active(active_partitions) => {
+            Some(Objection::ClientTraffic { active_partitions })
+        }
         ClientTraffic::Unknown if takes_user_partitions => Some(Objection::ClientTrafficUnknown),
         ClientTraffic::Unknown | ClientTraffic::None => None,
     });
 }
 
 /// Checks a precondition about a broker. `moves` checks those about partitions.
-fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objections: &mut Objections) {
+fn check_precondition(
+    expected: &Precondition,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     match expected {
         Precondition::StillUnreachable(broker) => {
             let (votes, needed) = (context.unreachable_votes(*broker), context.votes_needed());
@@ -377,14 +523,19 @@ fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objec
             }
         }
         Precondition::StillFailing(broker, kind) => {
-            let (votes, needed) = (context.gray_votes(*broker, |seen| seen.kind == *kind), context.votes_needed());
+            let (votes, needed) = (
+                context.gray_votes(*broker, |seen| seen.kind == *kind),
+                context.votes_needed(),
+            );
             if votes < needed {
                 objections.insert(Objection::NoMajority { votes, needed });
             }
         }
         Precondition::Reachable(broker) => {
             // A failback is never urgent, so a broker that lags has to wait.
-            if context.reachable_votes(*broker) < context.votes_needed() || context.is_lagging(*broker) {
+            if context.reachable_votes(*broker) < context.votes_needed()
+                || context.is_lagging(*broker)
+            {
                 objections.insert(Objection::ClusterStateChanged);
             }
         }

@@ -1,7 +1,8 @@
-//! The one judgement of each partition: how well it serves clients, which replicas it lacks, and which broker is to blame.
+//! The one judgement of each partition: how well it serves clients, which replicas it lacks, and
+//! which broker is to blame.
 //!
-//! Answers, alerts and forecasts all choose from it, so they cannot contradict each other. Only the guard and the
-//! simulator's checks have rules of their own, on purpose.
+//! Answers, alerts and forecasts all choose from it, so they cannot contradict each other. Only the
+//! guard and the simulator's checks have rules of their own, on purpose.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,8 @@ use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
 
-/// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges by the metadata alone.
+/// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
+/// by the metadata alone.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FreshFailures {
     pub troubles: BTreeMap<BrokerId, BrokerTrouble>,
@@ -44,7 +46,8 @@ pub struct UnhealthyPartition {
     pub blame: Blame,
 }
 
-/// The brokers because of which a partition is unhealthy. All are empty if its settings are the reason.
+/// The brokers because of which a partition is unhealthy. All are empty if its settings are the
+/// reason.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Blame {
     /// They have to come back.
@@ -65,11 +68,13 @@ pub struct ReplicationCulprits {
 }
 
 impl ReplicationCulprits {
-    /// Finds them, given the pairs of a leader and a follower that does not copy from it: each is the broker with more such
-    /// partners than the other. If both have equally many, either may be the reason.
+    /// Finds them, given the pairs of a leader and a follower that does not copy from it: each is
+    /// the broker with more such partners than the other. If both have equally many, either may be
+    /// the reason.
     fn of(pairs: &BTreeSet<(BrokerId, BrokerId)>) -> Self {
         let mut culprits = Self::default();
-        let (mut of_leaders, mut of_followers) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
+        let (mut of_leaders, mut of_followers) =
+            (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
         for (leader, follower) in pairs {
             *of_leaders.entry(leader).or_default() += 1;
             *of_followers.entry(follower).or_default() += 1;
@@ -88,19 +93,33 @@ impl ReplicationCulprits {
 impl FreshFailures {
     /// Collects the troubles of these brokers, and what the log ends show about replication.
     pub fn of<'a>(brokers: impl IntoIterator<Item = &'a BrokerView>, readings: &Readings) -> Self {
-        let troubles = brokers.into_iter().filter_map(|broker| Some((broker.id, broker.trouble?))).collect();
+        let troubles = brokers
+            .into_iter()
+            .filter_map(|broker| Some((broker.id, broker.trouble?)))
+            .collect();
         let waiting = readings.partitions_that_wait();
-        let not_copying = waiting.map(|waiting| (waiting.id, waiting.followers.into_iter().collect())).collect();
-        let mut failures = Self { troubles, not_copying, culprits: ReplicationCulprits::default() };
+        let not_copying = waiting
+            .map(|waiting| (waiting.id, waiting.followers.into_iter().collect()))
+            .collect();
+        let mut failures = Self {
+            troubles,
+            not_copying,
+            culprits: ReplicationCulprits::default(),
+        };
         let mut pairs = readings.broken_pairs();
-        pairs.retain(|(leader, follower)| !failures.is_down(*leader) && !failures.is_down(*follower));
+        pairs.retain(|(leader, follower)| {
+            !failures.is_down(*leader) && !failures.is_down(*follower)
+        });
         failures.culprits = ReplicationCulprits::of(&pairs);
         failures
     }
 
-    /// Returns whether a broker has stopped to replicate. One that only its clients cannot reach has not.
+    /// Returns whether a broker has stopped to replicate. One that only its clients cannot reach
+    /// has not.
     pub fn is_down(&self, broker: BrokerId) -> bool {
-        self.troubles.get(&broker).is_some_and(|trouble| *trouble != BrokerTrouble::CutOff)
+        self.troubles
+            .get(&broker)
+            .is_some_and(|trouble| *trouble != BrokerTrouble::CutOff)
     }
 
     /// Returns whether clients cannot write to the partitions that a broker leads.
@@ -114,7 +133,9 @@ impl FreshFailures {
     }
 
     fn is_stuck(&self, id: &PartitionId, follower: BrokerId) -> bool {
-        self.not_copying.get(id).is_some_and(|stuck| stuck.contains(&follower))
+        self.not_copying
+            .get(id)
+            .is_some_and(|stuck| stuck.contains(&follower))
     }
 
     /// Returns all unhealthy partitions. A single replica is healthy as long as it works.
@@ -122,11 +143,17 @@ impl FreshFailures {
         let judge = |row @ (id, partition, _): PartitionWithTopic<'_>| {
             let availability = self.outlook(topology, row).now;
             let has_one_replica = partition.replicas.len() == 1;
-            if availability == Availability::Full || availability == Availability::AtMinIsr && has_one_replica {
+            if availability == Availability::Full
+                || availability == Availability::AtMinIsr && has_one_replica
+            {
                 return None;
             }
-            let missing: Vec<BrokerId> =
-                partition.replicas.iter().copied().filter(|broker| !self.is_in_sync(id, partition, *broker)).collect();
+            let missing: Vec<BrokerId> = partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(|broker| !self.is_in_sync(id, partition, *broker))
+                .collect();
             let blame = self.blame(topology, partition, &missing);
             Some(UnhealthyPartition {
                 id: *id,
@@ -136,39 +163,53 @@ impl FreshFailures {
                 blame,
             })
         };
-        topology.partitions_with_topics().filter_map(judge).collect()
+        topology
+            .partitions_with_topics()
+            .filter_map(judge)
+            .collect()
     }
 
     pub fn outlook(&self, topology: &Topology, row: PartitionWithTopic<'_>) -> Outlook {
         let settled = self.settled(topology, row, |_| false);
         let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
             None => Availability::NoLeader,
-            Some(Some(BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff)) => {
-                Availability::LeaderUnreachable
-            }
+            Some(Some(
+                BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff,
+            )) => Availability::LeaderUnreachable,
             // It still answers reads.
             Some(Some(BrokerTrouble::DiskHangs)) => Availability::RefusesWrites,
-            Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => Availability::RefusesWrites,
+            Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => {
+                Availability::RefusesWrites
+            }
             Some(None) => settled,
         };
         Outlook { now, settled }
     }
 
-    /// Returns the state of a partition when Kafka has noticed these failures, and those of the brokers for which `fails` is
-    /// true.
+    /// Returns the state of a partition when Kafka has noticed these failures, and those of the
+    /// brokers for which `fails` is true.
     pub(super) fn settled(
         &self,
         topology: &Topology,
         (id, partition, topic): PartitionWithTopic<'_>,
         fails: impl Fn(BrokerId) -> bool,
     ) -> Availability {
-        let Some(leader) = partition.leader else { return Availability::NoLeader };
+        let Some(leader) = partition.leader else {
+            return Availability::NoLeader;
+        };
         let works = |broker: &&BrokerId| !fails(**broker) && !self.is_down(**broker);
         let left = || partition.isr.iter().filter(works);
-        let eligible = || partition.elr.iter().filter(works).filter(|broker| topology.is_active(**broker));
+        let eligible = || {
+            partition
+                .elr
+                .iter()
+                .filter(works)
+                .filter(|broker| topology.is_active(**broker))
+        };
         let copying = || left().filter(|broker| !self.is_stuck(id, **broker)).count();
         let is_culprit = |broker: &BrokerId| self.culprits.leaders.contains(broker);
-        let copies = |broker: &BrokerId| *broker != leader && self.is_in_sync(id, partition, *broker);
+        let copies =
+            |broker: &BrokerId| *broker != leader && self.is_in_sync(id, partition, *broker);
         let in_sync = if works(&&leader) {
             copying()
         } else if partition
@@ -184,11 +225,17 @@ impl FreshFailures {
         } else if partition.isr.iter().any(copies) {
             copying()
         } else {
-            // No follower copies, so the leader is the reason. They can copy again when another broker leads.
+            // No follower copies, so the leader is the reason. They can copy again when another
+            // broker leads.
             left().count()
         };
-        // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the ISR.
-        let in_sync = if in_sync == 0 { eligible().take(1).count() } else { in_sync };
+        // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the
+        // ISR.
+        let in_sync = if in_sync == 0 {
+            eligible().take(1).count()
+        } else {
+            in_sync
+        };
         match in_sync.cmp(&partition.min_isr(topic).unwrap_or(1)) {
             _ if in_sync == 0 => Availability::NoLeader,
             Ordering::Less => Availability::RefusesWrites,
@@ -197,8 +244,9 @@ impl FreshFailures {
         }
     }
 
-    /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not copy, also if the brokers
-    /// fail for which `fails` is true. If it still sends heartbeats, Kafka removes it from the ISR only after 30 to 45 s.
+    /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
+    /// copy, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
+    /// Kafka removes it from the ISR only after 30 to 45 s.
     pub(super) fn writes_wait(
         &self,
         (id, partition, _): PartitionWithTopic<'_>,
@@ -207,11 +255,16 @@ impl FreshFailures {
         if self.troubles.is_empty() && self.not_copying.is_empty() {
             return false;
         }
-        // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back before the nodes notice it.
-        let is_gone =
-            |follower: &BrokerId| fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
-        let blocks = |follower: &BrokerId| !is_gone(follower) && !self.is_in_sync(id, partition, *follower);
-        partition.leader.is_some_and(|leader| !fails(leader) && !self.is_down(leader))
+        // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
+        // before the nodes notice it.
+        let is_gone = |follower: &BrokerId| {
+            fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down)
+        };
+        let blocks =
+            |follower: &BrokerId| !is_gone(follower) && !self.is_in_sync(id, partition, *follower);
+        partition
+            .leader
+            .is_some_and(|leader| !fails(leader) && !self.is_down(leader))
             && partition.isr.iter().any(blocks)
     }
 
@@ -219,9 +272,15 @@ impl FreshFailures {
         let is_down = |broker: &BrokerId| self.is_down(*broker) || !topology.is_active(*broker);
         let mut blame = Blame::default();
         match partition.leader {
-            // Only a broker with all records can lead again. If Kafka knows none, any of them may have to.
+            // Only a broker with all records can lead again. If Kafka knows none, any of them may
+            // have to.
             None => {
-                blame.down = partition.complete_copies().iter().copied().filter(is_down).collect();
+                blame.down = partition
+                    .complete_copies()
+                    .iter()
+                    .copied()
+                    .filter(is_down)
+                    .collect();
                 if blame.down.is_empty() {
                     blame.down = partition.replicas.iter().copied().filter(is_down).collect();
                 }
@@ -232,7 +291,9 @@ impl FreshFailures {
             Some(_) => {
                 (blame.down, blame.followers) = missing.iter().copied().partition(is_down);
                 if !blame.followers.is_disjoint(&self.culprits.followers) {
-                    blame.followers.retain(|broker| self.culprits.followers.contains(broker));
+                    blame
+                        .followers
+                        .retain(|broker| self.culprits.followers.contains(broker));
                 }
             }
         }
@@ -240,47 +301,73 @@ impl FreshFailures {
     }
 }
 
-/// Returns the partitions that have fewer replicas than most of their topic, with the number that most have.
+/// Returns the partitions that have fewer replicas than most of their topic, with the number that
+/// most have.
 ///
-/// Kafka gives all partitions of a topic the same number of replicas, so these have lost some. Leaves out topics that somebody
-/// is reassigning, because that takes one partition after the other.
+/// Kafka gives all partitions of a topic the same number of replicas, so these have lost some.
+/// Leaves out topics that somebody is reassigning, because that takes one partition after the
+/// other.
 pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionId, usize> {
-    let mut lost: BTreeMap<PartitionId, usize> = partitions_with_fewer_replicas(topology).into_iter().collect();
+    let mut lost: BTreeMap<PartitionId, usize> = partitions_with_fewer_replicas(topology)
+        .into_iter()
+        .collect();
     if !lost.is_empty() {
-        let reassigning = topology.partitions.iter().filter(|(_, partition)| partition.reassigning);
+        let reassigning = topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.reassigning);
         let reassigning: BTreeSet<TopicId> = reassigning.map(|(id, _)| id.topic).collect();
         lost.retain(|id, _| !reassigning.contains(&id.topic));
     }
     lost
 }
 
-/// Returns for each broker the partitions that have lost their replica on it. `before` are the replicas from before an incident.
+/// Returns for each broker the partitions that have lost their replica on it. `before` are the
+/// replicas from before an incident.
 pub fn lost_replicas_by_broker<'a>(
     topology: &Topology,
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
 ) -> BTreeMap<BrokerId, PartitionSet> {
     let mut lost: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
-    for (id, before) in before.into_iter().filter(|(id, before)| has_only_some_of(before, id, topology)) {
-        let now = topology.partitions.get(id).map(|partition| partition.replicas.as_slice()).unwrap_or_default();
+    for (id, before) in before
+        .into_iter()
+        .filter(|(id, before)| has_only_some_of(before, id, topology))
+    {
+        let now = topology
+            .partitions
+            .get(id)
+            .map(|partition| partition.replicas.as_slice())
+            .unwrap_or_default();
         for broker in before.iter().filter(|broker| !now.contains(broker)) {
             lost.entry(*broker).or_default().push(*id);
         }
     }
-    lost.into_iter().map(|(broker, partitions)| (broker, partitions.into_iter().collect())).collect()
+    lost.into_iter()
+        .map(|(broker, partitions)| (broker, partitions.into_iter().collect()))
+        .collect()
 }
 
 /// Returns whether a partition lacks some of these replicas, and has no others instead.
 pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topology) -> bool {
     topology.partitions.get(id).is_some_and(|partition| {
-        partition.replicas.len() < replicas.len() && partition.replicas.iter().all(|broker| replicas.contains(broker))
+        partition.replicas.len() < replicas.len()
+            && partition
+                .replicas
+                .iter()
+                .all(|broker| replicas.contains(broker))
     })
 }
 
-/// Returns the partitions with fewer replicas than most of their topic, with the number that most have.
+/// Returns the partitions with fewer replicas than most of their topic, with the number that most
+/// have.
 fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usize)> {
     let mut counts: BTreeMap<TopicId, BTreeMap<usize, u32>> = BTreeMap::new();
     for (id, partition) in &topology.partitions {
-        let partitions = counts.entry(id.topic).or_default().entry(partition.replicas.len()).or_default();
+        let partitions = counts
+            .entry(id.topic)
+            .or_default()
+            .entry(partition.replicas.len())
+            .or_default();
         *partitions = partitions.saturating_add(1);
     }
     counts.retain(|_, counts| 1 < counts.len());
@@ -288,7 +375,10 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
         return Vec::new();
     }
     let usual = |counts: &BTreeMap<usize, u32>| {
-        counts.iter().max_by_key(|(_, partitions)| **partitions).map(|(count, _)| *count)
+        counts
+            .iter()
+            .max_by_key(|(_, partitions)| **partitions)
+            .map(|(count, _)| *count)
     };
     let fewer = |(id, partition): (&PartitionId, &Partition)| {
         let usual = counts.get(&id.topic).and_then(usual)?;
@@ -300,7 +390,9 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
 /// Returns whether all replicas on a broker are in sync.
 pub fn is_in_sync(broker: BrokerId, topology: &Topology) -> bool {
     let lacks = |partition: &Partition| {
-        partition.replicas.contains(&broker) && !partition.isr.contains(&broker) && !partition.reassigning
+        partition.replicas.contains(&broker)
+            && !partition.isr.contains(&broker)
+            && !partition.reassigning
     };
     !topology.partitions.values().any(lacks)
 }
@@ -321,19 +413,39 @@ mod tests {
         };
         let b = BrokerId;
         assert_eq!(health("p0 led b1 of 1,2,3 isr 1,2,3 min 2"), None);
-        assert_eq!(health("p0 led b1 of 1,2,3 isr 1,2 min 2"), Some((Availability::AtMinIsr, vec![b(3)])));
-        assert_eq!(health("p0 led b1 of 1,2 isr 1,2 min 2"), Some((Availability::AtMinIsr, vec![])));
-        assert_eq!(health("p0 led b1 of 1,2,3 isr 1 min 2"), Some((Availability::RefusesWrites, vec![b(2), b(3)])));
-        assert_eq!(health("p0 led none of 1,2 isr 2 min 1"), Some((Availability::NoLeader, vec![b(1)])));
-        assert_eq!(health("p0 led b1 of 1 isr 1 min 2"), None, "Kafka limits min.insync.replicas");
+        assert_eq!(
+            health("p0 led b1 of 1,2,3 isr 1,2 min 2"),
+            Some((Availability::AtMinIsr, vec![b(3)]))
+        );
+        assert_eq!(
+            health("p0 led b1 of 1,2 isr 1,2 min 2"),
+            Some((Availability::AtMinIsr, vec![]))
+        );
+        assert_eq!(
+            health("p0 led b1 of 1,2,3 isr 1 min 2"),
+            Some((Availability::RefusesWrites, vec![b(2), b(3)]))
+        );
+        assert_eq!(
+            health("p0 led none of 1,2 isr 2 min 1"),
+            Some((Availability::NoLeader, vec![b(1)]))
+        );
+        assert_eq!(
+            health("p0 led b1 of 1 isr 1 min 2"),
+            None,
+            "Kafka limits min.insync.replicas"
+        );
     }
 
     #[test]
     fn broker_with_the_most_broken_partners_is_the_culprit() {
         let culprits = |pairs: &[(i32, i32)]| {
-            let pairs = pairs.iter().map(|(leader, follower)| (BrokerId(*leader), BrokerId(*follower))).collect();
+            let pairs = pairs
+                .iter()
+                .map(|(leader, follower)| (BrokerId(*leader), BrokerId(*follower)))
+                .collect();
             let ReplicationCulprits { leaders, followers } = ReplicationCulprits::of(&pairs);
-            [leaders, followers].map(|brokers| brokers.iter().map(|broker| broker.0).collect::<Vec<_>>())
+            [leaders, followers]
+                .map(|brokers| brokers.iter().map(|broker| broker.0).collect::<Vec<_>>())
         };
         assert_eq!(culprits(&[(1, 2), (1, 3), (1, 4)]), [vec![1], vec![]]);
         assert_eq!(culprits(&[(1, 3), (2, 3), (4, 3)]), [vec![], vec![3]]);
@@ -345,11 +457,21 @@ mod tests {
         let lost = |lines: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{lines}\n"));
             let lost = partitions_with_lost_replicas(&snapshot.topology);
-            lost.into_iter().map(|(id, count)| (id.number, count)).collect::<Vec<_>>()
+            lost.into_iter()
+                .map(|(id, count)| (id.number, count))
+                .collect::<Vec<_>>()
         };
         let three = "p0..p1 led b1 of 1,2,3 isr 1,2,3\n";
-        assert_eq!(lost(&format!("{three}p2 led b1 of 1 isr 1\np3 led b1 of 1,2 isr 1")), [(2, 3), (3, 3)]);
-        assert_eq!(lost("p0 led b1 of 1,2,3 isr 1,2,3\np1 led b1 of 1 isr 1"), [(1, 3)]);
+        assert_eq!(
+            lost(&format!(
+                "{three}p2 led b1 of 1 isr 1\np3 led b1 of 1,2 isr 1"
+            )),
+            [(2, 3), (3, 3)]
+        );
+        assert_eq!(
+            lost("p0 led b1 of 1,2,3 isr 1,2,3\np1 led b1 of 1 isr 1"),
+            [(1, 3)]
+        );
         assert_eq!(
             lost("p0 led b1 of 1,2,3 isr 1,2,3\np1..p3 led b1 of 1,2 isr 1,2"),
             [],
@@ -364,7 +486,9 @@ mod tests {
         let id = snapshot.topology.partitions.keys().next().unwrap();
         let lost = |before: &[i32]| {
             let before: Vec<BrokerId> = before.iter().copied().map(BrokerId).collect();
-            lost_replicas_by_broker(&snapshot.topology, [(id, before.as_slice())]).into_keys().next()
+            lost_replicas_by_broker(&snapshot.topology, [(id, before.as_slice())])
+                .into_keys()
+                .next()
         };
         assert_eq!(lost(&[1, 2, 3]), Some(BrokerId(1)));
         assert_eq!(lost(&[3, 2]), None);

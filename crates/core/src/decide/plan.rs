@@ -1,4 +1,5 @@
-//! Planning: turns a finding into the steps that restore service. The guard decides whether the plan may run.
+//! Planning: turns a finding into the steps that restore service. The guard decides whether the
+//! plan may run.
 
 mod busiest;
 mod choose;
@@ -31,16 +32,30 @@ use tanist_model::topology::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
-    let draft = PlanBuilder { finding, others: &[], snapshot, policy };
+    let draft = PlanBuilder {
+        finding,
+        others: &[],
+        snapshot,
+        policy,
+    };
     let failover = plan_failover(&draft);
-    // New leaders come first, because the clients need them after the isolation. But a restart is more likely to heal a hung
-    // broker than its unregistration.
-    let moves_partitions = failover.as_ref().is_ok_and(|plan| plan.risk <= Risk::Reversible);
-    if moves_partitions || failover == Err(NoPlan::TopologyUnknown) || !isolate::is_due(finding, snapshot, policy) {
+    // New leaders come first, because the clients need them after the isolation. But a restart is
+    // more likely to heal a hung broker than its unregistration.
+    let moves_partitions = failover
+        .as_ref()
+        .is_ok_and(|plan| plan.risk <= Risk::Reversible);
+    if moves_partitions
+        || failover == Err(NoPlan::TopologyUnknown)
+        || !isolate::is_due(finding, snapshot, policy)
+    {
         return failover;
     }
     let Finding { kind, broker, .. } = *finding;
-    Ok(plan_isolation(Origin::Finding { kind, broker }, broker, vec![still_failing(finding)]))
+    Ok(plan_isolation(
+        Origin::Finding { kind, broker },
+        broker,
+        vec![still_failing(finding)],
+    ))
 }
 
 /// Returns one plan for brokers that have failed together (`together.rs`).
@@ -50,7 +65,12 @@ pub(super) fn plan_for_several(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Plan> {
-    let draft = PlanBuilder { finding, others, snapshot, policy };
+    let draft = PlanBuilder {
+        finding,
+        others,
+        snapshot,
+        policy,
+    };
     let plan = match remedy(finding.kind)? {
         Remedy::RemoveFromIsr => draft.remove_from_isr(),
         Remedy::Elect => draft.elect(),
@@ -68,19 +88,21 @@ pub(super) enum Remedy {
 
 pub(super) fn remedy(kind: FindingKind) -> Option<Remedy> {
     match kind {
-        // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
-        // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
+        // The broker may still be alive. Tanist does not wait to find out, because writes with
+        // `acks=all` wait as long as a dead broker is in the ISR. A live broker that is taken out
+        // by mistake is back within 2 s (decision 4).
         FindingKind::LeaderUnreachable
         | FindingKind::BrokerCrashed
         | FindingKind::BrokerUnresponsive
         | FindingKind::DiskStalled
         | FindingKind::SlowFollower => Some(Remedy::RemoveFromIsr),
-        // These brokers can go on as followers. A leader without followers must not get a fast failover: Kafka is about to
-        // take its followers out of the ISR, and a request that arrives after that can cost a replica (decision 4). If an
-        // election comes too late, Kafka only refuses it.
-        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff => {
-            Some(Remedy::Elect)
-        }
+        // These brokers can go on as followers. A leader without followers must not get a fast
+        // failover: Kafka is about to take its followers out of the ISR, and a request that arrives
+        // after that can cost a replica (decision 4). If an election comes too late, Kafka only
+        // refuses it.
+        FindingKind::ClientListenerUnreachable
+        | FindingKind::ClientWritesStopped
+        | FindingKind::FollowersCutOff => Some(Remedy::Elect),
         FindingKind::BrokerRecovering
         | FindingKind::BrokerShutDown
         | FindingKind::MetadataLagging
@@ -91,24 +113,38 @@ pub(super) fn remedy(kind: FindingKind) -> Option<Remedy> {
 }
 
 fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
-    let PlanBuilder { finding, snapshot, .. } = *draft;
-    let load = snapshot.loads.get(&finding.broker).copied().unwrap_or_default();
-    if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology) {
+    let PlanBuilder {
+        finding, snapshot, ..
+    } = *draft;
+    let load = snapshot
+        .loads
+        .get(&finding.broker)
+        .copied()
+        .unwrap_or_default();
+    if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology)
+    {
         return Err(NoPlan::TopologyUnknown);
     }
     match remedy(finding.kind) {
         Some(Remedy::RemoveFromIsr) if load.partitions_led > 0 || load.shared_isrs > 0 => {
             let outage = snapshot.outage(finding.broker);
             let removal = draft.remove_from_isr();
-            // A broker that returns to an ISR still replicates. Each further removal would pause writes again, so
-            // Tanist takes it out only once for each failure (decision 3). Only partitions of earlier plans show a
-            // return: the broker has never left the ISR of a partition that these plans had to leave out.
-            let was_planned = |id: PartitionId| outage.is_some_and(|outage| outage.removed_from_isr.contains(&id));
+            // A broker that returns to an ISR still replicates. Each further removal would pause
+            // writes again, so Tanist takes it out only once for each failure (decision 3). Only
+            // partitions of earlier plans show a return: the broker has never left the ISR of a
+            // partition that these plans had to leave out.
+            let was_planned = |id: PartitionId| {
+                outage.is_some_and(|outage| outage.removed_from_isr.contains(&id))
+            };
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
-            // After a gray failure, the broker may still lead partitions for which it is the right leader, or the only one.
+            // After a gray failure, the broker may still lead partitions for which it is the right
+            // leader, or the only one.
             let elects = |plan: &Plan| plan.choices.iter().any(|choice| choice.chosen.is_some());
-            let needs_leaders =
-                if finding.kind.is_gray() { removal.as_ref().is_ok_and(elects) } else { 0 < load.partitions_led };
+            let needs_leaders = if finding.kind.is_gray() {
+                removal.as_ref().is_ok_and(elects)
+            } else {
+                0 < load.partitions_led
+            };
             let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
             match finding.kind {
                 _ if !is_back_in_isr => removal,
@@ -149,12 +185,12 @@ impl<'a> PlanBuilder<'a> {
         self.finding.kind == FindingKind::SlowFollower
     }
 
-    /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads. Where the removal could cost
-    /// more than one replica, this only elects a leader.
+    /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads.
+    /// Where the removal could cost more than one replica, this only elects a leader.
     ///
-    /// Partitions that only get an election serve reads and `acks=1` writes again. Their `acks=all` writes wait until
-    /// Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan lists them in `left_in_isr`, with the
-    /// reasons.
+    /// Partitions that only get an election serve reads and `acks=1` writes again. Their `acks=all`
+    /// writes wait until Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan
+    /// lists them in `left_in_isr`, with the reasons.
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
         let (broker, snapshot) = (self.broker(), self.snapshot);
         let keeps_leadership = self.keeps_leadership();
@@ -163,39 +199,79 @@ impl<'a> PlanBuilder<'a> {
         } else {
             choose_leaders(&self.failed(), snapshot, self.policy)
         };
-        let Removals { removals, left_in_isr } =
-            remove::removals(&self.failed(), &chosen.targets, keeps_leadership, snapshot, self.policy);
-        let removed: BTreeSet<PartitionId> = removals.iter().map(|removal| removal.first.id).collect();
-        let others = chosen.targets.iter().filter(|target| !removed.contains(&target.id));
-        let elections: Vec<PartitionMove<'_>> = others.filter_map(|target| self.partition_move(target)).collect();
+        let Removals {
+            removals,
+            left_in_isr,
+        } = remove::removals(
+            &self.failed(),
+            &chosen.targets,
+            keeps_leadership,
+            snapshot,
+            self.policy,
+        );
+        let removed: BTreeSet<PartitionId> =
+            removals.iter().map(|removal| removal.first.id).collect();
+        let others = chosen
+            .targets
+            .iter()
+            .filter(|target| !removed.contains(&target.id));
+        let elections: Vec<PartitionMove<'_>> = others
+            .filter_map(|target| self.partition_move(target))
+            .collect();
         if removals.is_empty() && elections.is_empty() {
-            return Err(if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
-                no_eligible_replica(&chosen, self.snapshot)
-            } else {
-                remove::why_writes_wait(broker, left_in_isr, snapshot)
-            });
+            return Err(
+                if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
+                    no_eligible_replica(&chosen, self.snapshot)
+                } else {
+                    remove::why_writes_wait(broker, left_in_isr, snapshot)
+                },
+            );
         }
 
         let mut steps = self.steps();
-        let changes = removals.iter().map(|removal| &removal.first).chain(&elections);
-        let busiest = busiest::busiest(changes.clone(), self.findings().count(), snapshot, self.policy);
+        let changes = removals
+            .iter()
+            .map(|removal| &removal.first)
+            .chain(&elections);
+        let busiest = busiest::busiest(
+            changes.clone(),
+            self.findings().count(),
+            snapshot,
+            self.policy,
+        );
         for is_busy in [true, false] {
             let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
-            // Each broker has steps of its own, because each step checks that its broker still fails.
+            // Each broker has steps of its own, because each step checks that its broker still
+            // fails.
             for finding in self.findings() {
                 let broker = finding.broker;
                 let mut preconditions = move_preconditions(finding).to_vec();
-                // The first steps end the signs of a gray failure, because only the busy partitions show them.
+                // The first steps end the signs of a gray failure, because only the busy partitions
+                // show them.
                 if !is_busy && !busiest.is_empty() {
-                    preconditions.retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
+                    preconditions
+                        .retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
                 }
 
-                let own_removals =
-                    removals.iter().filter(|removal| removal.broker == broker).map(|removal| &removal.first);
+                let own_removals = removals
+                    .iter()
+                    .filter(|removal| removal.broker == broker)
+                    .map(|removal| &removal.first);
                 let action = |moves| Action::RemoveFromIsr { broker, moves };
-                steps.push_moves(StepCondition::Immediately, own_removals.filter(is_due), &preconditions, action);
-                let own_elections = elections.iter().filter(|change| change.leader == Some(broker));
-                steps.push_elections(StepCondition::Immediately, own_elections.filter(is_due), &preconditions);
+                steps.push_moves(
+                    StepCondition::Immediately,
+                    own_removals.filter(is_due),
+                    &preconditions,
+                    action,
+                );
+                let own_elections = elections
+                    .iter()
+                    .filter(|change| change.leader == Some(broker));
+                steps.push_elections(
+                    StepCondition::Immediately,
+                    own_elections.filter(is_due),
+                    &preconditions,
+                );
             }
             if is_busy && !busiest.is_empty() {
                 steps.give_head_start();
@@ -208,14 +284,21 @@ impl<'a> PlanBuilder<'a> {
             removals.iter().flat_map(|removal| &removal.then),
             &preconditions,
         );
-        Ok(Plan { left_in_isr, ..self.build(steps, &chosen, &changes.map(|change| change.id).collect()) })
+        Ok(Plan {
+            left_in_isr,
+            ..self.build(steps, &chosen, &changes.map(|change| change.id).collect())
+        })
     }
 
-    /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it still replicates.
+    /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it
+    /// still replicates.
     fn elect(&self) -> Result<Plan, NoPlan> {
         let chosen = choose_leaders(&self.failed(), self.snapshot, self.policy);
-        let changes: Vec<PartitionMove<'_>> =
-            chosen.targets.iter().filter_map(|target| self.partition_move(target)).collect();
+        let changes: Vec<PartitionMove<'_>> = chosen
+            .targets
+            .iter()
+            .filter_map(|target| self.partition_move(target))
+            .collect();
         if changes.is_empty() {
             let may_unregister = !self.finding.kind.is_gray() && self.has_live_elr_member();
             return if may_unregister {
@@ -226,31 +309,52 @@ impl<'a> PlanBuilder<'a> {
         }
         let mut steps = self.steps();
         for finding in self.findings() {
-            let own = changes.iter().filter(|change| change.leader == Some(finding.broker));
-            steps.push_elections(StepCondition::Immediately, own, &move_preconditions(finding));
+            let own = changes
+                .iter()
+                .filter(|change| change.leader == Some(finding.broker));
+            steps.push_elections(
+                StepCondition::Immediately,
+                own,
+                &move_preconditions(finding),
+            );
         }
-        Ok(self.build(steps, &chosen, &changes.iter().map(|change| change.id).collect()))
+        Ok(self.build(
+            steps,
+            &chosen,
+            &changes.iter().map(|change| change.id).collect(),
+        ))
     }
 
-    /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the ISRs although its
-    /// disk hangs. Where it was alone, Kafka then elects leaders from the ELR.
+    /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the
+    /// ISRs although its disk hangs. Where it was alone, Kafka then elects leaders from the ELR.
     ///
-    /// Kafka does not check whether the broker has recovered, and an unregistered broker must be restarted. Its
-    /// partitions can also fall below `min.insync.replicas` (invariant 8). So this plan needs an approval in every
-    /// mode, and the actuator first checks that the broker still does not answer.
+    /// Kafka does not check whether the broker has recovered, and an unregistered broker must be
+    /// restarted. Its partitions can also fall below `min.insync.replicas` (invariant 8). So this
+    /// plan needs an approval in every mode, and the actuator first checks that the broker still
+    /// does not answer.
     fn unregister(&self) -> Plan {
         let broker = self.broker();
         let preconditions = vec![Precondition::StillUnreachable(broker)];
         let mut steps = self.steps();
-        steps.push(StepCondition::Immediately, Action::Unregister { broker }, preconditions);
+        steps.push(
+            StepCondition::Immediately,
+            Action::Unregister { broker },
+            preconditions,
+        );
         self.build(steps, &LeaderChoices::default(), &BTreeSet::new())
     }
 
     /// Returns `true` if a live ELR member could lead after the broker is unregistered.
     fn has_live_elr_member(&self) -> bool {
         let is_live = |broker: &BrokerId| {
-            let state = self.snapshot.topology.brokers.get(broker).map(|known| known.state);
-            *broker != self.broker() && matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
+            let state = self
+                .snapshot
+                .topology
+                .brokers
+                .get(broker)
+                .map(|known| known.state);
+            *broker != self.broker()
+                && matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
         };
         led_by(self.broker(), self.snapshot).any(|(_, partition)| partition.elr.iter().any(is_live))
     }
@@ -262,32 +366,65 @@ impl<'a> PlanBuilder<'a> {
     /// Returns `None` if the partition needs a reorder that Kafka would refuse.
     fn partition_move<'c>(&self, target: &'c Target<'a>) -> Option<PartitionMove<'c>> {
         let is_ordered = target.partition.replicas.first() == Some(&target.leader);
-        let order = if is_ordered { &target.partition.replicas } else { &target.order };
+        let order = if is_ordered {
+            &target.partition.replicas
+        } else {
+            &target.order
+        };
         (is_ordered || kafka_accepts(&target.partition.replicas, self.snapshot)).then(|| {
-            PartitionMove::new(target.id, target.topic_kind, target.partition, Cow::Borrowed(order), target.leader)
+            PartitionMove::new(
+                target.id,
+                target.topic_kind,
+                target.partition,
+                Cow::Borrowed(order),
+                target.leader,
+            )
         })
     }
 
-    fn build(&self, steps: StepBuilder, chosen: &LeaderChoices<'_>, changed: &BTreeSet<PartitionId>) -> Plan {
+    fn build(
+        &self,
+        steps: StepBuilder,
+        chosen: &LeaderChoices<'_>,
+        changed: &BTreeSet<PartitionId>,
+    ) -> Plan {
         let steps = steps.finish();
         let failed = self.failed();
         let affected = self.snapshot.topology.partitions.iter();
-        // The replicas of a partition that is being reassigned are only temporary, so they must never be restored.
-        let is_reassigning =
-            |id, partition: &Partition| partition.reassigning || self.snapshot.reassigning.contains(id);
+        // The replicas of a partition that is being reassigned are only temporary, so they must
+        // never be restored.
+        let is_reassigning = |id, partition: &Partition| {
+            partition.reassigning || self.snapshot.reassigning.contains(id)
+        };
         let affected = affected.filter(|(id, partition)| {
-            let loses_leader =
-                partition.leader.is_some_and(|leader| failed.contains(&leader)) && !self.keeps_leadership();
+            let loses_leader = partition
+                .leader
+                .is_some_and(|leader| failed.contains(&leader))
+                && !self.keeps_leadership();
             changed.contains(id) || (loses_leader && !is_reassigning(id, partition))
         });
         Plan {
             parent: None,
-            origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },
-            also_failed: self.others.iter().map(|other| (other.broker, other.kind)).collect(),
-            risk: steps.iter().map(|step| step.action.risk()).max().unwrap_or(Risk::None),
+            origin: Origin::Finding {
+                kind: self.finding.kind,
+                broker: self.broker(),
+            },
+            also_failed: self
+                .others
+                .iter()
+                .map(|other| (other.broker, other.kind))
+                .collect(),
+            risk: steps
+                .iter()
+                .map(|step| step.action.risk())
+                .max()
+                .unwrap_or(Risk::None),
             undo: original_orders(affected.map(|(id, partition)| (*id, partition))),
             records_at_risk: records_at_risk(
-                chosen.targets.iter().map(|target| (target.id, target.unreplicated_records)),
+                chosen
+                    .targets
+                    .iter()
+                    .map(|target| (target.id, target.unreplicated_records)),
             ),
             left_in_isr: Vec::new(),
             choices: chosen.choices.clone(),
@@ -297,31 +434,57 @@ impl<'a> PlanBuilder<'a> {
 }
 
 fn move_preconditions(finding: &Finding) -> [Precondition; 3] {
-    [Precondition::MovesStillValid, Precondition::NotReassigning, still_failing(finding)]
+    [
+        Precondition::MovesStillValid,
+        Precondition::NotReassigning,
+        still_failing(finding),
+    ]
 }
 
 fn still_failing(&Finding { kind, broker, .. }: &Finding) -> Precondition {
-    if kind.is_gray() { Precondition::StillFailing(broker, kind) } else { Precondition::StillUnreachable(broker) }
+    if kind.is_gray() {
+        Precondition::StillFailing(broker, kind)
+    } else {
+        Precondition::StillUnreachable(broker)
+    }
 }
 
 fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPlan {
-    let mut replicas = chosen.targets.iter().flat_map(|target| &target.partition.replicas);
+    let mut replicas = chosen
+        .targets
+        .iter()
+        .flat_map(|target| &target.partition.replicas);
     let unregistered = replicas.find(|broker| {
-        snapshot.topology.brokers.get(broker).is_none_or(|known| known.state == BrokerState::Unregistered)
+        snapshot
+            .topology
+            .brokers
+            .get(broker)
+            .is_none_or(|known| known.state == BrokerState::Unregistered)
     });
     if let Some(broker) = unregistered {
-        let blocked = chosen.targets.iter().filter(|target| target.partition.replicas.contains(broker));
+        let blocked = chosen
+            .targets
+            .iter()
+            .filter(|target| target.partition.replicas.contains(broker));
         return NoPlan::ReplicaUnregistered(*broker, blocked.map(|target| target.id).collect());
     }
 
     let unmoved = chosen.targets.iter().map(|target| target.id);
-    NoPlan::NoEligibleReplica(chosen.no_eligible_replica.iter().copied().chain(unmoved).collect::<PartitionSet>())
+    NoPlan::NoEligibleReplica(
+        chosen
+            .no_eligible_replica
+            .iter()
+            .copied()
+            .chain(unmoved)
+            .collect::<PartitionSet>(),
+    )
 }
 
-/// Returns a plan that restores the original replica order of an incident after `broker` has recovered, in batches.
+/// Returns a plan that restores the original replica order of an incident after `broker` has
+/// recovered, in batches.
 ///
-/// Returns [`NoPlan::NothingToRestore`] if the order is already right, and [`NoPlan::NoEligibleReplica`] if partitions
-/// must still wait.
+/// Returns [`NoPlan::NothingToRestore`] if the order is already right, and
+/// [`NoPlan::NoEligibleReplica`] if partitions must still wait.
 pub fn plan_failback(
     broker: BrokerId,
     incident: IncidentId,
@@ -329,11 +492,17 @@ pub fn plan_failback(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    restore(Origin::Failback { broker, incident }, RestoreCondition::AllInSync, undo, snapshot, policy)
+    restore(
+        Origin::Failback { broker, incident },
+        RestoreCondition::AllInSync,
+        undo,
+        snapshot,
+        policy,
+    )
 }
 
-/// Returns a plan that restores the original replica order of an incident because an operator asked for it. Returns the
-/// same errors as [`plan_failback`].
+/// Returns a plan that restores the original replica order of an incident because an operator asked
+/// for it. Returns the same errors as [`plan_failback`].
 pub fn plan_undo(
     incident: IncidentId,
     by: &Actor,
@@ -341,18 +510,33 @@ pub fn plan_undo(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    restore(Origin::Undo { incident, by: by.clone() }, RestoreCondition::FirstInSync, undo, snapshot, policy)
+    restore(
+        Origin::Undo {
+            incident,
+            by: by.clone(),
+        },
+        RestoreCondition::FirstInSync,
+        undo,
+        snapshot,
+        policy,
+    )
 }
 
-/// Returns a plan that moves leadership to the first replicas of `orders`, which have the same replicas as now. Returns
-/// the same errors as [`plan_failback`].
+/// Returns a plan that moves leadership to the first replicas of `orders`, which have the same
+/// replicas as now. Returns the same errors as [`plan_failback`].
 pub fn plan_leader_moves(
     origin: Origin,
     orders: &[OriginalAssignment],
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    restore(origin, RestoreCondition::FirstInSync, orders, snapshot, policy)
+    restore(
+        origin,
+        RestoreCondition::FirstInSync,
+        orders,
+        snapshot,
+        policy,
+    )
 }
 
 /// The parts of a plan that its digest covers: everything that changes Kafka or undoes a change.
@@ -366,5 +550,10 @@ struct DigestContent<'a> {
 
 /// Returns the SHA-256 that identifies a plan.
 pub fn plan_digest(plan: &Plan) -> PlanDigest {
-    digest_of(&DigestContent { origin: &plan.origin, risk: plan.risk, steps: &plan.steps, undo: &plan.undo })
+    digest_of(&DigestContent {
+        origin: &plan.origin,
+        risk: plan.risk,
+        steps: &plan.steps,
+        undo: &plan.undo,
+    })
 }

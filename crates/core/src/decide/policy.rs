@@ -1,7 +1,8 @@
 //! The policy: all settings that can change a decision.
 //!
-//! Records contain the settings as one flat map, and its digest identifies the policy. The map is made from the
-//! serialized policy, so no field can be missing. The names in records end in the unit, such as `_ms`.
+//! Records contain the settings as one flat map, and its digest identifies the policy. The map is
+//! made from the serialized policy, so no field can be missing. The names in records end in the
+//! unit, such as `_ms`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,9 @@ use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, Digest};
 pub use tanist_model::operator::view::Mode;
 use tanist_model::review::HouseRule;
-use tanist_model::setting::{Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings};
+use tanist_model::setting::{
+    Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings,
+};
 use tanist_model::time::Millis;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -39,28 +42,32 @@ pub struct Policy {
     pub limits: Limits,
 }
 
-/// How soon after its commit the first step of a plan must be sent. This is shorter than any election among the Tanist
-/// nodes (1 s), so that an old leader sends nothing after a new one has taken over.
+/// How soon after its commit the first step of a plan must be sent. This is shorter than any
+/// election among the Tanist nodes (1 s), so that an old leader sends nothing after a new one has
+/// taken over.
 pub const PLAN_VALID_FOR: Duration = ms(800);
 
-/// A reading of the brokers' metadata lag that is older than this does not count. It spans eight readings, so one broker
-/// that hangs does no harm.
+/// A reading of the brokers' metadata lag that is older than this does not count. It spans eight
+/// readings, so one broker that hangs does no harm.
 pub const METADATA_LAG_AGE_MAX: Duration = secs(2);
 
-/// Limits that are no settings, because no user has a reason to change them. Tests and the simulator do.
+/// Limits that are no settings, because no user has a reason to change them. Tests and the
+/// simulator do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// For one request to Kafka. A failover writes three metadata records for each partition, and Kafka accepts at
-    /// most 10,000 in one request.
+    /// For one request to Kafka. A failover writes three metadata records for each partition, and
+    /// Kafka accepts at most 10,000 in one request.
     pub partitions_per_request: u32,
-    /// For one batch when a recovered broker gets its leadership back, and for other plans that are not urgent. A
-    /// failover waits until the batch ends.
+    /// For one batch when a recovered broker gets its leadership back, and for other plans that are
+    /// not urgent. A failover waits until the batch ends.
     pub partitions_per_batch: u32,
-    /// Tanist does not act if its metadata about the cluster is older than this: five readings at the usual interval.
+    /// Tanist does not act if its metadata about the cluster is older than this: five readings at
+    /// the usual interval.
     #[serde(with = "Millis", rename = "topology_age_max_ms")]
     pub topology_age_max: Duration,
-    /// A replica cannot become leader if its log end offset was read longer ago than this: two readings and some delay.
+    /// A replica cannot become leader if its log end offset was read longer ago than this: two
+    /// readings and some delay.
     #[serde(with = "Millis", rename = "log_end_age_max_ms")]
     pub log_end_age_max: Duration,
     /// An older report of another node does not count. Nodes report every 250 ms.
@@ -93,8 +100,9 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
 
 /// How many plans may run for one failure: the failover, its completion and one more.
 ///
-/// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that has certainly
-/// changed nothing does not count, so a short election of a controller cannot use up the attempts (decision 6).
+/// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that
+/// has certainly changed nothing does not count, so a short election of a controller cannot use up
+/// the attempts (decision 6).
 pub const ATTEMPTS_MAX: u16 = 3;
 
 const MODE_HELP: &str = "\
@@ -107,17 +115,19 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ActPolicy {
-        /// A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document, so that
-        /// writes with acks=all need not wait for it. If the request arrives late, a partition can lose its replica on that
-        /// broker until Tanist has added it again. "tested" uses it on the Kafka releases that the project has tested,
-        /// "always" on all, and "never" on none.
+        /// A fast failover takes a failed broker out of the ISRs with a request that Kafka does not
+        /// document, so that writes with acks=all need not wait for it. If the request arrives
+        /// late, a partition can lose its replica on that broker until Tanist has added it again.
+        /// "tested" uses it on the Kafka releases that the project has tested, "always" on all, and
+        /// "never" on none.
         #[serde(skip_serializing_if = "is_default")]
         fast_failover: FastFailover, default FastFailover::Tested;
-        /// How long a broker must be healthy before it leads its partitions again. Increase it if brokers often fail
-        /// again soon after a restart.
+        /// How long a broker must be healthy before it leads its partitions again. Increase it if
+        /// brokers often fail again soon after a restart.
         #[serde(with = "Millis", rename = "failback_after_ms")]
         failback_after: Duration, default secs(300), within secs(1)..=DAY;
-        /// A plan that waits for an approval expires after this time. If the problem persists, Tanist makes a new plan.
+        /// A plan that waits for an approval expires after this time. If the problem persists,
+        /// Tanist makes a new plan.
         #[serde(with = "Millis", rename = "approval_expires_ms")]
         approval_expires: Duration, default secs(600), within secs(1)..=DAY;
     }
@@ -128,9 +138,10 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct DetectPolicy {
-        /// A broker counts as failed if it keeps its connections open but does not answer for this long. If it has paused
-        /// for longer within the last day, Tanist waits for up to twice this time. A broker that refuses connections
-        /// counts as failed at once. Increase it if Tanist moves leadership away from brokers that only pause.
+        /// A broker counts as failed if it keeps its connections open but does not answer for this
+        /// long. If it has paused for longer within the last day, Tanist waits for up to twice this
+        /// time. A broker that refuses connections counts as failed at once. Increase it if Tanist
+        /// moves leadership away from brokers that only pause.
         #[serde(with = "Millis", rename = "timeout_ms")]
         timeout: Duration, default secs(3), within secs(1)..=secs(60);
         /// How long a broker must answer after an outage before it counts as healthy.
@@ -144,7 +155,8 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ScorePolicy {
-        /// Which brokers should take over for others, by broker ID: { 3 = "never", 4 = "prefer_not", 5 = "prefer" }.
+        /// Which brokers should take over for others, by broker ID: { 3 = "never", 4 =
+        /// "prefer_not", 5 = "prefer" }.
         promotion: BTreeMap<BrokerId, PromotionRule>, default BTreeMap::new();
     }
 }
@@ -154,9 +166,9 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct GuardPolicy {
-        /// Tanist makes no failover if more than this share of the brokers is unreachable at once, or brokers in several
-        /// racks, because its own network may be at fault. 0.34 means 34 %. If the brokers share a rack, the limit is
-        /// rounded up. One broker is always allowed.
+        /// Tanist makes no failover if more than this share of the brokers is unreachable at once,
+        /// or brokers in several racks, because its own network may be at fault. 0.34 means 34 %.
+        /// If the brokers share a rack, the limit is rounded up. One broker is always allowed.
         #[serde(rename = "blast_radius_permille")]
         blast_radius: Permille, default Permille(340), within Permille(0)..=Permille(500);
     }
@@ -167,18 +179,19 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ChangePolicy {
-        /// How much each broker may send and receive per second while a change copies replicas. Tanist uses less while
-        /// other replicas fall behind. A change that copies less than 100 MB has no limit. Lower it if clients become
-        /// slower during a change.
+        /// How much each broker may send and receive per second while a change copies replicas.
+        /// Tanist uses less while other replicas fall behind. A change that copies less than 100 MB
+        /// has no limit. Lower it if clients become slower during a change.
         #[serde(rename = "throttle_bytes_per_s")]
         throttle: Bytes, default Bytes(50_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
-        /// Tanist measures what a change has done when this time has passed after its end. Increase it if your clients
-        /// need longer to find new leaders.
+        /// Tanist measures what a change has done when this time has passed after its end. Increase
+        /// it if your clients need longer to find new leaders.
         // The traffic of each partition is read every 30 s.
         #[serde(with = "Millis", rename = "measure_after_ms")]
         measure_after: Duration, default secs(180), within secs(1)..=secs(3600);
-        /// Topics that another tool manages: { "orders*" = "strimzi", "billing" = "terraform" }. These tools would undo a
-        /// change of the replication factor, the partitions or a setting. Tanist then shows what to change there.
+        /// Topics that another tool manages: { "orders*" = "strimzi", "billing" = "terraform" }.
+        /// These tools would undo a change of the replication factor, the partitions or a setting.
+        /// Tanist then shows what to change there.
         #[serde(with = "pairs")]
         owners: BTreeMap<String, TopicOwner>, default BTreeMap::new();
     }
@@ -189,8 +202,9 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ApprovalPolicy {
-        /// Whether another person must approve a change or an undo than the one who has requested it. What an assistant
-        /// suggests then needs two people. Mode "auto" then also asks about harmless changes.
+        /// Whether another person must approve a change or an undo than the one who has requested
+        /// it. What an assistant suggests then needs two people. Mode "auto" then also asks about
+        /// harmless changes.
         second_person: bool, default false;
     }
 }
@@ -200,10 +214,11 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct LlmPolicy {
-        /// House rules in your own words: ["Topics about money must keep their records for at least 30 days."]. A change
-        /// or a failback waits for a person if the model says that it breaks one, or that it works against the person's
-        /// reason. A change also waits if the model does not answer. With rules, the names of topics and racks, the
-        /// reason and the time in UTC go to the model's server. `tanist doctor` tests whether the model is good enough.
+        /// House rules in your own words: ["Topics about money must keep their records for at least
+        /// 30 days."]. A change or a failback waits for a person if the model says that it breaks
+        /// one, or that it works against the person's reason. A change also waits if the model does
+        /// not answer. With rules, the names of topics and racks, the reason and the time in UTC go
+        /// to the model's server. `tanist doctor` tests whether the model is good enough.
         rules: Vec<HouseRule>, default Vec::new();
     }
 }
@@ -249,8 +264,8 @@ impl Policy {
         unflatten(settings)
     }
 
-    /// Returns how long a broker is the last choice as a new leader after it has lost its leadership. This ends at the latest
-    /// when it leads again.
+    /// Returns how long a broker is the last choice as a new leader after it has lost its
+    /// leadership. This ends at the latest when it leads again.
     pub fn cool_down(&self) -> Duration {
         self.limits.cool_down_max.min(self.act.failback_after)
     }
@@ -274,13 +289,16 @@ impl ChangePolicy {
             Some(beginning) => topic.starts_with(beginning),
             None => topic == pattern,
         };
-        self.owners.iter().find(|(pattern, _)| matches(pattern)).map(|(_, owner)| *owner)
+        self.owners
+            .iter()
+            .find(|(pattern, _)| matches(pattern))
+            .map(|(_, owner)| *owner)
     }
 }
 
 impl DetectPolicy {
-    /// Returns the longest timeout for a broker that pauses for long. With the default (6 s), Tanist is still faster
-    /// than Kafka, which fences a silent broker after 7 to 10 s.
+    /// Returns the longest timeout for a broker that pauses for long. With the default (6 s),
+    /// Tanist is still faster than Kafka, which fences a silent broker after 7 to 10 s.
     pub fn timeout_max(&self) -> Duration {
         self.timeout * 2
     }

@@ -30,8 +30,8 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
-    BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
-    TopicSettings, TopologyReading,
+    BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError,
+    ProbeKind, QuorumReading, TopicSettings, TopologyReading,
 };
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::operator::view::UnavailableProbe;
@@ -44,7 +44,8 @@ use tanist_model::topology::{OngoingReassignment, Topology};
 /// An alert shows lost records for this time.
 const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
 
-/// A controller fetches at least every 0.5 s. Kafka itself waits for 2 s before it elects a new active controller.
+/// A controller fetches at least every 0.5 s. Kafka itself waits for 2 s before it elects a new
+/// active controller.
 const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -70,18 +71,21 @@ pub struct Readings {
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
     /// The monitored settings, with defaults.
     pub topic_settings: TopicSettings,
-    /// The settings that people can change through Tanist. Contains only values that a topic itself has.
+    /// The settings that people can change through Tanist. Contains only values that a topic itself
+    /// has.
     pub own_topic_settings: TopicSettings,
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
     throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
-    /// When this node last saw each broker become active. Brokers that were active from the start are missing.
+    /// When this node last saw each broker become active. Brokers that were active from the start
+    /// are missing.
     pub unfenced_at: BTreeMap<BrokerId, Timestamp>,
     /// Cluster-wide probes without a result, and since when.
     pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
-    /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions that it leads.
+    /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions
+    /// that it leads.
     pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
 }
 
@@ -99,7 +103,9 @@ pub struct CurrentTopology {
 impl Readings {
     /// Returns the newest metadata, or `None` before the first reading.
     pub fn topology(&self) -> Option<&Topology> {
-        self.topology.as_ref().map(|current| current.topology.as_ref())
+        self.topology
+            .as_ref()
+            .map(|current| current.topology.as_ref())
     }
 
     /// Returns the log ends of all brokers that were requested at `oldest` or later.
@@ -109,19 +115,29 @@ impl Readings {
 
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
     pub fn session_timeout(&self) -> Duration {
-        let ms = self.broker_setting(KafkaTimeout::BrokerSession.name()).and_then(|ms| ms.parse().ok());
+        let ms = self
+            .broker_setting(KafkaTimeout::BrokerSession.name())
+            .and_then(|ms| ms.parse().ok());
         ms.map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
     }
 
-    /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not read it.
+    /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not
+    /// read it.
     pub fn broker_setting(&self, name: &str) -> Option<&str> {
-        self.broker_settings.values().find_map(|settings| settings.effective.get(name)).map(String::as_str)
+        self.broker_settings
+            .values()
+            .find_map(|settings| settings.effective.get(name))
+            .map(String::as_str)
     }
 
     pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
         let topology = self.topology()?;
         let topics = topology.topics.values().map(|topic| topic.name.as_str());
-        NoOffsetsTopic::find(topics, self.broker_setting(NoOffsetsTopic::SETTING)?, topology.brokers.len())
+        NoOffsetsTopic::find(
+            topics,
+            self.broker_setting(NoOffsetsTopic::SETTING)?,
+            topology.brokers.len(),
+        )
     }
 
     /// Stores an observation about the cluster. Ignores observations about connections.
@@ -132,7 +148,10 @@ impl Readings {
             Fact::Offsets(reading) => self.note_offsets(reading),
             Fact::Sample(reading) => self.note_sample(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
-            Fact::Reassignments { sent_at, partitions } => self.note_reassignments(*sent_at, partitions),
+            Fact::Reassignments {
+                sent_at,
+                partitions,
+            } => self.note_reassignments(*sent_at, partitions),
             Fact::TopicSettings { effective, own } => {
                 self.note_topic_settings(effective, own);
                 self.throttled_fetches = self.sum_throttled_fetches();
@@ -140,12 +159,21 @@ impl Readings {
             Fact::BrokerSettings { broker, settings } => {
                 self.broker_settings.insert(*broker, Arc::clone(settings));
                 if let Some(current) = &self.topology {
-                    self.broker_settings.retain(|broker, _| current.topology.brokers.contains_key(broker));
+                    self.broker_settings
+                        .retain(|broker, _| current.topology.brokers.contains_key(broker));
                 }
             }
             Fact::Release { broker, release } => drop(self.releases.insert(*broker, *release)),
-            Fact::Unavailable { broker: Some(_), probe: ProbeKind::Connection | ProbeKind::Ping, .. } => {}
-            Fact::Unavailable { broker, probe, error } => {
+            Fact::Unavailable {
+                broker: Some(_),
+                probe: ProbeKind::Connection | ProbeKind::Ping,
+                ..
+            } => {}
+            Fact::Unavailable {
+                broker,
+                probe,
+                error,
+            } => {
                 self.note_probe_error(observation.at, *broker, *probe, *error);
             }
             Fact::Ping { .. }
@@ -159,37 +187,70 @@ impl Readings {
 
     /// Stores new metadata.
     ///
-    /// If it is older than the newest metadata, only later elections count. The result must not depend on the order in
-    /// which two brokers answer.
+    /// If it is older than the newest metadata, only later elections count. The result must not
+    /// depend on the order in which two brokers answer.
     pub(super) fn note_topology(&mut self, reading: &TopologyReading) {
         let (topology, sources, confirmed_at) = match &self.topology {
-            Some(known) if reading.sent_at < known.confirmed_at => {
-                (known.topology.completed_by(&reading.topology), known.sources.clone(), known.confirmed_at)
-            }
+            Some(known) if reading.sent_at < known.confirmed_at => (
+                known.topology.completed_by(&reading.topology),
+                known.sources.clone(),
+                known.confirmed_at,
+            ),
             known => {
                 self.probe_errors.remove(&ProbeKind::Metadata);
                 // The answer of a lagging broker must not undo an election that is already known.
-                let completed = known.as_ref().map(|known| reading.topology.completed_by(&known.topology));
-                (completed.unwrap_or_else(|| Arc::clone(&reading.topology)), reading.sources.clone(), reading.sent_at)
+                let completed = known
+                    .as_ref()
+                    .map(|known| reading.topology.completed_by(&known.topology));
+                (
+                    completed.unwrap_or_else(|| Arc::clone(&reading.topology)),
+                    reading.sources.clone(),
+                    reading.sent_at,
+                )
             }
         };
         let loads = match &self.topology {
-            Some(current) if Arc::ptr_eq(&current.topology, &topology) => Arc::clone(&current.loads),
+            Some(current) if Arc::ptr_eq(&current.topology, &topology) => {
+                Arc::clone(&current.loads)
+            }
             _ => Arc::new(broker_loads(&topology)),
         };
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
-        self.waiting_writes.iter_mut().for_each(|(leader, writes)| writes.retain_led(*leader, &topology));
-        self.unfenced_at.retain(|broker, _| topology.is_active(*broker));
+        self.waiting_writes
+            .iter_mut()
+            .for_each(|(leader, writes)| writes.retain_led(*leader, &topology));
+        self.unfenced_at
+            .retain(|broker, _| topology.is_active(*broker));
         if let Some(before) = &self.topology {
-            let is_new = |broker: &&BrokerId| topology.is_active(**broker) && !before.topology.is_active(**broker);
-            self.unfenced_at.extend(topology.brokers.keys().filter(is_new).map(|broker| (*broker, confirmed_at)));
+            let is_new = |broker: &&BrokerId| {
+                topology.is_active(**broker) && !before.topology.is_active(**broker)
+            };
+            self.unfenced_at.extend(
+                topology
+                    .brokers
+                    .keys()
+                    .filter(is_new)
+                    .map(|broker| (*broker, confirmed_at)),
+            );
         }
-        self.topology = Some(CurrentTopology { topology, sources, confirmed_at, loads });
+        self.topology = Some(CurrentTopology {
+            topology,
+            sources,
+            confirmed_at,
+            loads,
+        });
     }
 
-    fn note_probe_error(&mut self, at: Timestamp, broker: Option<BrokerId>, probe: ProbeKind, error: ProbeError) {
+    fn note_probe_error(
+        &mut self,
+        at: Timestamp,
+        broker: Option<BrokerId>,
+        probe: ProbeKind,
+        error: ProbeError,
+    ) {
         if let Some(broker) = broker {
-            // Only the broker itself knows what it stores. For all other data, other brokers can be asked.
+            // Only the broker itself knows what it stores. For all other data, other brokers can be
+            // asked.
             if matches!(probe, ProbeKind::Offsets | ProbeKind::LogDirs) {
                 self.broker_probe_errors.insert((probe, broker), error);
             }
@@ -208,44 +269,80 @@ impl Readings {
 
     /// Returns the partitions that Kafka moves to other brokers.
     ///
-    /// The list of them is read every 30 s, and a failover must not wait for the next one. Newer metadata shows which moves
-    /// have ended: Kafka ends a move as soon as all replicas are in sync.
+    /// The list of them is read every 30 s, and a failover must not wait for the next one. Newer
+    /// metadata shows which moves have ended: Kafka ends a move as soon as all replicas are in
+    /// sync.
     pub fn moving_partitions(&self) -> BTreeSet<PartitionId> {
-        let Some((listed_at, listed)) = &self.reassigning else { return BTreeSet::new() };
-        let newer = self.topology.as_ref().filter(|known| *listed_at < known.confirmed_at);
+        let Some((listed_at, listed)) = &self.reassigning else {
+            return BTreeSet::new();
+        };
+        let newer = self
+            .topology
+            .as_ref()
+            .filter(|known| *listed_at < known.confirmed_at);
         let has_ended = |id: &PartitionId| {
             let partition = newer.map(|known| known.topology.partitions.get(id));
-            partition.is_some_and(|found| found.is_none_or(|partition| partition.isr.len() == partition.replicas.len()))
+            partition.is_some_and(|found| {
+                found.is_none_or(|partition| partition.isr.len() == partition.replicas.len())
+            })
         };
         listed.keys().filter(|id| !has_ended(id)).copied().collect()
     }
 
     /// Returns the data that this node cannot read, and why.
     pub fn unavailable_probes(&self) -> impl Iterator<Item = UnavailableProbe> {
-        let unavailable = |probe, broker, error| UnavailableProbe { error, probe, broker };
-        let by_cluster = self.probe_errors.iter().map(move |(probe, (_, error))| unavailable(*probe, None, *error));
+        let unavailable = |probe, broker, error| UnavailableProbe {
+            error,
+            probe,
+            broker,
+        };
+        let by_cluster = self
+            .probe_errors
+            .iter()
+            .map(move |(probe, (_, error))| unavailable(*probe, None, *error));
         let by_broker = self.broker_probe_errors.iter();
-        by_cluster.chain(by_broker.map(move |((probe, broker), error)| unavailable(*probe, Some(*broker), *error)))
+        by_cluster.chain(
+            by_broker
+                .map(move |((probe, broker), error)| unavailable(*probe, Some(*broker), *error)),
+        )
     }
 
     /// Returns the controllers that do not follow the active one.
     pub fn silent_controllers(&self) -> Vec<ControllerId> {
-        let is_silent = |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
-        self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
+        let is_silent =
+            |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
+        self.voters
+            .iter()
+            .filter(|(_, ago)| is_silent(ago))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Returns the topics whose replication is slowed down.
     pub fn throttled_topics(&self) -> impl Iterator<Item = &TopicId> {
         let has_throttle = |settings: &BTreeMap<String, String>| {
-            THROTTLED_REPLICAS.iter().any(|name| settings.get(*name).is_some_and(|replicas| !replicas.is_empty()))
+            THROTTLED_REPLICAS.iter().any(|name| {
+                settings
+                    .get(*name)
+                    .is_some_and(|replicas| !replicas.is_empty())
+            })
         };
-        self.topic_settings.iter().filter(move |(_, settings)| has_throttle(settings)).map(|(id, _)| id)
+        self.topic_settings
+            .iter()
+            .filter(move |(_, settings)| has_throttle(settings))
+            .map(|(id, _)| id)
     }
 
-    /// Returns whether a majority of Kafka's controllers works without this one. `false` if they are not known.
+    /// Returns whether a majority of Kafka's controllers works without this one. `false` if they
+    /// are not known.
     pub fn keeps_majority_without(&self, own: ControllerId) -> bool {
         let silent = self.silent_controllers();
-        self.voters.len() / 2 < self.voters.keys().filter(|id| **id != own && !silent.contains(id)).count()
+        self.voters.len() / 2
+            < self
+                .voters
+                .keys()
+                .filter(|id| **id != own && !silent.contains(id))
+                .count()
     }
 
     /// Returns the time since a request last reached the active controller.
@@ -255,10 +352,16 @@ impl Readings {
 
     pub(super) fn note_offsets(&mut self, reading: &OffsetsReading) {
         self.probe_errors.remove(&ProbeKind::Offsets);
-        self.broker_probe_errors.remove(&(ProbeKind::Offsets, reading.broker));
+        self.broker_probe_errors
+            .remove(&(ProbeKind::Offsets, reading.broker));
         let own = self.log_ends.entry(reading.broker).or_default();
-        if let Some(current) = self.topology.as_ref().filter(|_| !reading.high_watermarks.is_empty()) {
-            self.lost_records.extend(self.acknowledged.note(reading, own, &current.topology));
+        if let Some(current) = self
+            .topology
+            .as_ref()
+            .filter(|_| !reading.high_watermarks.is_empty())
+        {
+            self.lost_records
+                .extend(self.acknowledged.note(reading, own, &current.topology));
             self.lost_records.retain(|id, loss| {
                 let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
                 is_recent && current.topology.partitions.contains_key(id)
@@ -266,7 +369,10 @@ impl Readings {
         }
         own.note(reading);
         if let Some(topology) = &self.topology {
-            let held = topology.loads.get(&reading.broker).map_or(0, |load| load.replicas);
+            let held = topology
+                .loads
+                .get(&reading.broker)
+                .map_or(0, |load| load.replicas);
             if usize::try_from(held).unwrap_or(usize::MAX) < own.len() {
                 own.retain_replicas(reading.broker, &topology.topology);
             }
@@ -275,8 +381,12 @@ impl Readings {
     }
 
     fn note_sample(&mut self, reading: &OffsetsReading) {
-        self.broker_probe_errors.remove(&(ProbeKind::Offsets, reading.broker));
-        self.log_ends.entry(reading.broker).or_default().note(reading);
+        self.broker_probe_errors
+            .remove(&(ProbeKind::Offsets, reading.broker));
+        self.log_ends
+            .entry(reading.broker)
+            .or_default()
+            .note(reading);
         self.note_high_watermarks(reading, false);
     }
 
@@ -284,34 +394,61 @@ impl Readings {
         if let Some(current) = &self.topology
             && !reading.high_watermarks.is_empty()
         {
-            self.waiting_writes.entry(reading.broker).or_default().note(reading, &current.topology, is_regular);
+            self.waiting_writes.entry(reading.broker).or_default().note(
+                reading,
+                &current.topology,
+                is_regular,
+            );
             self.note_stuck_followers();
         }
     }
 
-    /// Returns the partitions whose leader had records after the high watermark when it was read last.
+    /// Returns the partitions whose leader had records after the high watermark when it was read
+    /// last.
     pub(super) fn uncopied_records(&self) -> impl Iterator<Item = UncopiedRecords> {
-        self.waiting_writes.iter().flat_map(|(leader, writes)| writes.uncopied(*leader))
+        self.waiting_writes
+            .iter()
+            .flat_map(|(leader, writes)| writes.uncopied(*leader))
     }
 
     /// Returns the newest reading of each replica of a broker.
     pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
-        self.log_ends.get(&broker).into_iter().flat_map(BrokerLogEnds::replicas)
+        self.log_ends
+            .get(&broker)
+            .into_iter()
+            .flat_map(BrokerLogEnds::replicas)
     }
 
-    /// Returns the partitions that a broker has copied from their present leader after this time, each with that leader.
-    pub fn copied_by(&self, follower: BrokerId, after: Timestamp) -> impl Iterator<Item = (PartitionId, BrokerId)> {
-        self.replicas_of(follower).filter(move |replica| replica.has_grown_after(after)).filter_map(move |replica| {
-            let partition = self.topology()?.partitions.get(&replica.id)?;
-            let leader = partition.leader.filter(|leader| *leader != follower)?;
-            replica.has_copied_after(after, partition).then_some((replica.id, leader))
-        })
+    /// Returns the partitions that a broker has copied from their present leader after this time,
+    /// each with that leader.
+    pub fn copied_by(
+        &self,
+        follower: BrokerId,
+        after: Timestamp,
+    ) -> impl Iterator<Item = (PartitionId, BrokerId)> {
+        self.replicas_of(follower)
+            .filter(move |replica| replica.has_grown_after(after))
+            .filter_map(move |replica| {
+                let partition = self.topology()?.partitions.get(&replica.id)?;
+                let leader = partition.leader.filter(|leader| *leader != follower)?;
+                replica
+                    .has_copied_after(after, partition)
+                    .then_some((replica.id, leader))
+            })
     }
 
     fn note_stuck_followers(&mut self) {
-        let Some(topology) = self.topology.as_ref().map(|current| Arc::clone(&current.topology)) else { return };
-        let waiting: Vec<(PartitionId, Vec<BrokerId>)> =
-            self.partitions_that_wait().map(|waiting| (waiting.id, waiting.followers)).collect();
+        let Some(topology) = self
+            .topology
+            .as_ref()
+            .map(|current| Arc::clone(&current.topology))
+        else {
+            return;
+        };
+        let waiting: Vec<(PartitionId, Vec<BrokerId>)> = self
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.followers))
+            .collect();
         // A broker that has failed may only need time to copy records when it returns.
         let runs = |broker: &BrokerId| topology.is_active(*broker);
         self.stuck_followers.retain(|id, followers| {
@@ -320,34 +457,55 @@ impl Readings {
             !followers.is_empty()
         });
         for (id, followers) in waiting {
-            self.stuck_followers.entry(id).or_default().extend(followers.into_iter().filter(runs));
+            self.stuck_followers
+                .entry(id)
+                .or_default()
+                .extend(followers.into_iter().filter(runs));
         }
     }
 
     /// Returns whether the follower runs but does not copy the partition.
     pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
-        self.stuck_followers.get(partition).is_some_and(|followers| followers.contains(&follower))
+        self.stuck_followers
+            .get(partition)
+            .is_some_and(|followers| followers.contains(&follower))
     }
 
     /// Returns each leader with a follower that runs but does not copy from it.
     pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
         let leader = |id| self.topology()?.partitions.get(id)?.leader;
-        let pairs = self.stuck_followers.iter().filter_map(|(id, followers)| Some((leader(id)?, followers)));
-        let pairs = pairs.map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
-        // The log end of a follower can show that writes wait, seconds before the next reading of the leader.
-        let waiting =
-            self.partitions_that_wait().filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
+        let pairs = self
+            .stuck_followers
+            .iter()
+            .filter_map(|(id, followers)| Some((leader(id)?, followers)));
+        let pairs = pairs
+            .map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
+        // The log end of a follower can show that writes wait, seconds before the next reading of
+        // the leader.
+        let waiting = self
+            .partitions_that_wait()
+            .filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
         let pairs = pairs.chain(waiting);
-        let pairs = pairs.flat_map(|(leader, followers)| followers.into_iter().map(move |follower| (leader, follower)));
-        let runs = |broker| self.topology().is_some_and(|topology| topology.is_active(broker));
-        pairs.filter(|(leader, follower)| leader != follower && runs(*follower)).collect()
+        let pairs = pairs.flat_map(|(leader, followers)| {
+            followers
+                .into_iter()
+                .map(move |follower| (leader, follower))
+        });
+        let runs = |broker| {
+            self.topology()
+                .is_some_and(|topology| topology.is_active(broker))
+        };
+        pairs
+            .filter(|(leader, follower)| leader != follower && runs(*follower))
+            .collect()
     }
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
     pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
         let waiting = self.topology().into_iter().flat_map(|topology| {
             let by_leader = self.waiting_writes.iter();
-            by_leader.flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
+            by_leader
+                .flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
         });
         let mut waiting: Vec<WaitingPartition<'_>> = waiting.collect();
         waiting_writes::blame_common_follower(&mut waiting);
@@ -358,27 +516,47 @@ impl Readings {
     pub(super) fn lacks_log_ends(&self, excluded: BrokerId) -> bool {
         let known = |broker| self.log_ends.get(broker).map_or(0, BrokerLogEnds::len);
         let expected = |load: &BrokerLoad| usize::try_from(load.replicas).unwrap_or(usize::MAX);
-        let loads = self.topology.iter().flat_map(|topology| topology.loads.iter());
-        loads.filter(|(broker, _)| **broker != excluded).any(|(broker, load)| known(broker) < expected(load))
+        let loads = self
+            .topology
+            .iter()
+            .flat_map(|topology| topology.loads.iter());
+        loads
+            .filter(|(broker, _)| **broker != excluded)
+            .any(|(broker, load)| known(broker) < expected(load))
     }
 
     pub(super) fn note_log_dirs(&mut self, reading: &LogDirsReading) {
         self.probe_errors.remove(&ProbeKind::LogDirs);
-        self.broker_probe_errors.remove(&(ProbeKind::LogDirs, reading.broker));
-        let fresh = BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
-        // Calculated here because log directories are read only every 30 s, but snapshots are taken all the time.
-        let growth = self.topology().and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
-        self.disk_usage.insert(reading.broker, (fresh.total_replica_bytes(), growth));
+        self.broker_probe_errors
+            .remove(&(ProbeKind::LogDirs, reading.broker));
+        let fresh =
+            BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
+        // Calculated here because log directories are read only every 30 s, but snapshots are taken
+        // all the time.
+        let growth = self
+            .topology()
+            .and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
+        self.disk_usage
+            .insert(reading.broker, (fresh.total_replica_bytes(), growth));
         if let Some(current) = &self.topology {
-            Arc::make_mut(&mut self.daily_traffic).note(reading.broker, reading.sent_at, &fresh, &current.topology);
+            Arc::make_mut(&mut self.daily_traffic).note(
+                reading.broker,
+                reading.sent_at,
+                &fresh,
+                &current.topology,
+            );
         }
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
     }
 
-    /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before 4.3, it waits for that
-    /// replica (KAFKA-19975).
+    /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before
+    /// 4.3, it waits for that replica (KAFKA-19975).
     pub fn moves_end_without_other_replicas(&self) -> bool {
-        !self.log_dirs.is_empty() && self.log_dirs.values().all(|dirs| dirs.is_kafka_4_3_or_later())
+        !self.log_dirs.is_empty()
+            && self
+                .log_dirs
+                .values()
+                .all(|dirs| dirs.is_kafka_4_3_or_later())
     }
 
     pub(super) fn note_reassignments(
@@ -387,14 +565,21 @@ impl Readings {
         partitions: &BTreeMap<PartitionId, OngoingReassignment>,
     ) {
         self.probe_errors.remove(&ProbeKind::Reassignments);
-        if self.reassigning.as_ref().is_none_or(|(at, _)| *at <= sent_at) {
+        if self
+            .reassigning
+            .as_ref()
+            .is_none_or(|(at, _)| *at <= sent_at)
+        {
             self.reassigning = Some((sent_at, partitions.clone()));
         }
     }
 
     /// Stores the settings of these topics, and forgets those of deleted topics.
     fn note_topic_settings(&mut self, effective: &TopicSettings, own: &TopicSettings) {
-        for (known, fresh) in [(&mut self.topic_settings, effective), (&mut self.own_topic_settings, own)] {
+        for (known, fresh) in [
+            (&mut self.topic_settings, effective),
+            (&mut self.own_topic_settings, own),
+        ] {
             let known = Arc::make_mut(known);
             known.extend(fresh.iter().map(|(topic, values)| (*topic, values.clone())));
             if let Some(current) = &self.topology {
@@ -405,8 +590,11 @@ impl Readings {
 }
 
 pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad> {
-    let mut loads: BTreeMap<BrokerId, BrokerLoad> =
-        topology.brokers.keys().map(|broker| (*broker, BrokerLoad::default())).collect();
+    let mut loads: BTreeMap<BrokerId, BrokerLoad> = topology
+        .brokers
+        .keys()
+        .map(|broker| (*broker, BrokerLoad::default()))
+        .collect();
     for (_, partition, topic) in topology.partitions_with_topics() {
         if let Some(leader) = partition.leader {
             let load = loads.entry(leader).or_default();

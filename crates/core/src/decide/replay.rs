@@ -1,4 +1,5 @@
-//! `tanist replay`: makes recorded decisions again from their evidence, with the recorded settings or with others.
+//! `tanist replay`: makes recorded decisions again from their evidence, with the recorded settings
+//! or with others.
 
 mod silence;
 #[cfg(test)]
@@ -14,15 +15,16 @@ use super::policy::Policy;
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, Digest, PartitionId};
 use tanist_model::operator::dry_run::{
-    ActionSummary, DecisionSummary, DifferenceCause, OtherLeaders, Replay, ReplayDifference, ReplayRefusal, ReplayView,
-    ReplayedDecision, TriedSetting,
+    ActionSummary, DecisionSummary, DifferenceCause, OtherLeaders, Replay, ReplayDifference,
+    ReplayRefusal, ReplayView, ReplayedDecision, TriedSetting,
 };
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
 use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
 
-/// The settings whose effect the records can show. The others decide when a decision is made, or belong to changes.
+/// The settings whose effect the records can show. The others decide when a decision is made, or
+/// belong to changes.
 const TRIABLE: [&str; 6] = [
     "act.mode",
     "act.fast_failover",
@@ -39,7 +41,8 @@ pub enum ReplayResult {
     Differs { what: String },
 }
 
-/// Replays the decisions of an incident. `entries` contain them, oldest first, and the records of their settings.
+/// Replays the decisions of an incident. `entries` contain them, oldest first, and the records of
+/// their settings.
 pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
     match replay_incident(question, entries) {
         Ok(view) => OperatorResponse::Replayed(Box::new(view)),
@@ -51,54 +54,110 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
     // A mistake in a setting is reported first, whatever the records are.
     with_settings(Policy::default(), &question.set)?;
     let policy_of = |entry: &AuditEntry| match &entry.record.body {
-        Body::PolicyChanged { settings } => Some((entry.record.policy, Policy::from_settings(settings).ok()?)),
+        Body::PolicyChanged { settings } => {
+            Some((entry.record.policy, Policy::from_settings(settings).ok()?))
+        }
         _ => None,
     };
     let policies: BTreeMap<Digest, Policy> = entries.iter().filter_map(policy_of).collect();
     let (mut decisions, mut topics, mut evidence) = (Vec::new(), BTreeMap::new(), Vec::new());
-    for entry in entries.iter().filter(|entry| entry.record.incident == Some(question.incident)) {
-        let Body::Decided(decision) = &entry.record.body else { continue };
-        let policy = policies.get(&entry.record.policy).ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.record.incident == Some(question.incident))
+    {
+        let Body::Decided(decision) = &entry.record.body else {
+            continue;
+        };
+        let policy = policies
+            .get(&entry.record.policy)
+            .ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
         let tried = with_settings(policy.clone(), &question.set)?;
         decisions.push(replayed(entry, decision, policy, &tried));
-        topics.extend(decision.snapshot.topology.topics.iter().map(|(id, topic)| (*id, topic.name.clone())));
+        topics.extend(
+            decision
+                .snapshot
+                .topology
+                .topics
+                .iter()
+                .map(|(id, topic)| (*id, topic.name.clone())),
+        );
         evidence.push((decision.as_ref(), policy));
     }
-    let (_, first_policy) = evidence.first().ok_or(ReplayRefusal::NoDecisions(question.incident))?;
+    let (_, first_policy) = evidence
+        .first()
+        .ok_or(ReplayRefusal::NoDecisions(question.incident))?;
     let tried = with_settings((*first_policy).clone(), &question.set)?;
-    Ok(ReplayView { question: question.clone(), decisions, silence: silence::first_silence(&evidence, &tried), topics })
+    Ok(ReplayView {
+        question: question.clone(),
+        decisions,
+        silence: silence::first_silence(&evidence, &tried),
+        topics,
+    })
 }
 
 fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy, ReplayRefusal> {
     for TriedSetting { name, value } in settings {
-        let invalid = |why: String| ReplayRefusal::InvalidValue { name: name.clone(), why };
+        let invalid = |why: String| ReplayRefusal::InvalidValue {
+            name: name.clone(),
+            why,
+        };
         let written: Json = serde_json::from_str(value).unwrap_or_else(|_| value.as_str().into());
-        if let Some(broker) = name.strip_prefix("score.promotion.").and_then(|broker| broker.parse().ok()) {
-            let rule = serde_json::from_value(written).map_err(|error| invalid(error.to_string()))?;
+        if let Some(broker) = name
+            .strip_prefix("score.promotion.")
+            .and_then(|broker| broker.parse().ok())
+        {
+            let rule =
+                serde_json::from_value(written).map_err(|error| invalid(error.to_string()))?;
             policy.score.promotion.insert(broker, rule);
             continue;
         }
         let mut entries = policy.entries();
-        let entry = entries.iter_mut().find(|entry| entry.name == *name && TRIABLE.contains(&name.as_str()));
-        let possible =
-            || ReplayRefusal::CannotTry { name: name.clone(), possible: TRIABLE.map(str::to_owned).to_vec() };
+        let entry = entries
+            .iter_mut()
+            .find(|entry| entry.name == *name && TRIABLE.contains(&name.as_str()));
+        let possible = || ReplayRefusal::CannotTry {
+            name: name.clone(),
+            possible: TRIABLE.map(str::to_owned).to_vec(),
+        };
         entry.ok_or_else(possible)?.set(written).map_err(invalid)?;
     }
     Ok(policy)
 }
 
-fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Policy) -> ReplayedDecision {
-    let inaction = if let DecidedAction::DoNothing(why) = &decision.verdict { Some(why) } else { None };
+fn replayed(
+    entry: &AuditEntry,
+    decision: &Decision,
+    policy: &Policy,
+    tried: &Policy,
+) -> ReplayedDecision {
+    let inaction = if let DecidedAction::DoNothing(why) = &decision.verdict {
+        Some(why)
+    } else {
+        None
+    };
     let reaction = ActionSummary::of(policy.mode, decision.ruling.as_ref(), inaction);
-    let recorded = conclusion(decision.finding.as_ref(), decision.plan.as_ref().zip(decision.plan_digest), reaction);
+    let recorded = conclusion(
+        decision.finding.as_ref(),
+        decision.plan.as_ref().zip(decision.plan_digest),
+        reaction,
+    );
     let (again, plan) = conclude_again(decision, tried);
     let cause = match replay(decision, policy) {
         ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
         ReplayResult::Differs { .. } => Some(DifferenceCause::OtherRules),
     };
     let leaders = || other_leaders(decision.plan.as_ref(), plan.as_ref());
-    let difference = cause.map(|cause| ReplayDifference { cause, again, leaders: leaders() });
-    ReplayedDecision { record: entry.index, wall_ms: entry.record.wall_ms, recorded, difference }
+    let difference = cause.map(|cause| ReplayDifference {
+        cause,
+        again,
+        leaders: leaders(),
+    });
+    ReplayedDecision {
+        record: entry.index,
+        wall_ms: entry.record.wall_ms,
+        recorded,
+        difference,
+    }
 }
 
 fn conclude_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Option<Plan>) {
@@ -116,7 +175,9 @@ fn conclude_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Opt
 fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLeaders> {
     let chosen = |plan: Option<&Plan>| -> BTreeMap<PartitionId, Option<BrokerId>> {
         let choices = plan.into_iter().flat_map(|plan| &plan.choices);
-        choices.flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen))).collect()
+        choices
+            .flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen)))
+            .collect()
     };
     let (again, mut groups) = (chosen(again), BTreeMap::<_, Vec<PartitionId>>::new());
     for (id, recorded) in chosen(recorded) {
@@ -126,7 +187,11 @@ fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLead
     }
     let groups = groups.into_iter();
     groups
-        .map(|((recorded, again), ids)| OtherLeaders { partitions: ids.into_iter().collect(), recorded, again })
+        .map(|((recorded, again), ids)| OtherLeaders {
+            partitions: ids.into_iter().collect(),
+            recorded,
+            again,
+        })
         .collect()
 }
 
@@ -138,25 +203,46 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     let inaction = inaction_again(decision, remedy.as_ref());
 
     if decision.finding.is_none() && decision.plan.is_none() {
-        return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() };
+        return ReplayResult::Differs {
+            what: "the record has neither a finding nor a plan".to_owned(),
+        };
     }
     if finding != decision.finding {
-        let kind =
-            |finding: Option<&Finding>| finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string());
-        return differs("the finding", kind(decision.finding.as_ref()), kind(finding.as_ref()));
+        let kind = |finding: Option<&Finding>| {
+            finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string())
+        };
+        return differs(
+            "the finding",
+            kind(decision.finding.as_ref()),
+            kind(finding.as_ref()),
+        );
     }
     let digest_again = plan.map(|(_, digest)| digest);
-    if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
-        let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
-        return differs("the plan", short(&decision.plan_digest), short(&digest_again));
+    if digest_again != decision.plan_digest
+        || decision.plan.as_ref().map(plan_digest) != decision.plan_digest
+    {
+        let short = |digest: &Option<PlanDigest>| {
+            digest.map_or_else(|| "none".to_owned(), |digest| digest.short())
+        };
+        return differs(
+            "the plan",
+            short(&decision.plan_digest),
+            short(&digest_again),
+        );
     }
     if ruling != decision.ruling.as_ref() {
-        return differs("the ruling", format!("{:?}", decision.ruling), format!("{ruling:?}"));
+        return differs(
+            "the ruling",
+            format!("{:?}", decision.ruling),
+            format!("{ruling:?}"),
+        );
     }
     match (&decision.verdict, inaction) {
-        (DecidedAction::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
-            differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
-        }
+        (DecidedAction::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => differs(
+            "the reason for not acting",
+            format!("{recorded:?}"),
+            format!("{again:?}"),
+        ),
         (DecidedAction::DoNothing(_), _) | (_, None) => ReplayResult::Same,
         (_, Some(again)) => differs("the verdict", "an action", format!("{again:?}")),
     }
@@ -176,16 +262,24 @@ fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Optio
 fn inaction_again(decision: &Decision, remedy: Option<&Remedy>) -> Option<Inaction> {
     // The snapshot does not say how many attempts the incident has had.
     let is_exhausted = decision.verdict == DecidedAction::DoNothing(Inaction::RetriesExhausted);
-    remedy.and_then(Remedy::inaction).or(is_exhausted.then_some(Inaction::RetriesExhausted))
+    remedy
+        .and_then(Remedy::inaction)
+        .or(is_exhausted.then_some(Inaction::RetriesExhausted))
 }
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
 fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Remedy {
-    let is_change = recorded.steps.iter().any(|step| matches!(step.action, Action::Change(_)));
+    let is_change = recorded
+        .steps
+        .iter()
+        .any(|step| matches!(step.action, Action::Change(_)));
     let planned = match &recorded.origin {
-        // The snapshot does not say which replicas a reassignment removes. Only the guard decides again.
+        // The snapshot does not say which replicas a reassignment removes. Only the guard decides
+        // again.
         Origin::Undo { .. } if is_change => Ok(recorded.clone()),
-        Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
+        Origin::Failback { broker, incident } => {
+            plan_failback(*broker, *incident, &recorded.undo, snapshot, policy)
+        }
         Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
         // A person has asked for this step. Only the guard decides again.
         Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
@@ -197,6 +291,12 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Reme
     }
 }
 
-fn differs(what: &str, recorded: impl std::fmt::Display, again: impl std::fmt::Display) -> ReplayResult {
-    ReplayResult::Differs { what: format!("{what}: recorded {recorded}, decided again {again}") }
+fn differs(
+    what: &str,
+    recorded: impl std::fmt::Display,
+    again: impl std::fmt::Display,
+) -> ReplayResult {
+    ReplayResult::Differs {
+        what: format!("{what}: recorded {recorded}, decided again {again}"),
+    }
 }

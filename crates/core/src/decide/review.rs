@@ -1,4 +1,5 @@
-//! The language model's review of a plan: what to ask, how to read the answer, and what follows from it.
+//! The language model's review of a plan: what to ask, how to read the answer, and what follows
+//! from it.
 //!
 //! A review can hold back a plan that the guard allows. It can never allow more than the guard.
 
@@ -15,18 +16,28 @@ pub use tanist_model::review::{HoldReason, ProceedReason, ReviewOutcome};
 use sha2::{Digest as _, Sha256};
 
 use tanist_model::ids::{BrokerId, Digest};
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, RuleCheck, RuleId, StatementId};
+use tanist_model::review::{
+    NoReview, Review, ReviewAnswer, ReviewBrief, RuleCheck, RuleId, StatementId,
+};
 use tanist_text::render::house_rules::weekday_and_time;
 
 /// Returns the system message. There are only two, so that servers can cache them.
 pub fn system_message(brief: &ReviewBrief) -> &'static str {
-    if brief.rule_check.is_some() { include_str!("review/rules_prompt.txt") } else { include_str!("review/prompt.txt") }
+    if brief.rule_check.is_some() {
+        include_str!("review/rules_prompt.txt")
+    } else {
+        include_str!("review/prompt.txt")
+    }
 }
 
 /// Returns the user message: the plan, then one line for each statement.
 pub fn user_message(brief: &ReviewBrief) -> String {
     let name = |broker| token(brief, broker);
-    let changes: Vec<String> = brief.changes.iter().map(|change| change.text(&name)).collect();
+    let changes: Vec<String> = brief
+        .changes
+        .iter()
+        .map(|change| change.text(&name))
+        .collect();
     let mut lines = match &brief.rule_check {
         Some(check) => rule_check_lines(check),
         None => vec![format!("Plan: {}.", changes.join(", then "))],
@@ -39,16 +50,25 @@ pub fn user_message(brief: &ReviewBrief) -> String {
     )
 }
 
-/// Words and names of people are written as JSON strings, so that they cannot end their quotation. A model may follow them all the
-/// same. It can then miss a rule or delay a plan, but not allow one that the guard refuses.
+/// Words and names of people are written as JSON strings, so that they cannot end their quotation.
+/// A model may follow them all the same. It can then miss a rule or delay a plan, but not allow one
+/// that the guard refuses.
 fn rule_check_lines(check: &RuleCheck) -> Vec<String> {
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     let rules = check.demands().filter(|(id, _)| *id != RuleId::Reason);
     let mut lines = vec!["House rules:".to_owned()];
     lines.extend(rules.map(|(id, rule)| format!("{id} {}", quoted(rule))));
-    lines.extend([format!("Time: {}", weekday_and_time(check.wall_ms)), "Plan:".to_owned()]);
+    lines.extend([
+        format!("Time: {}", weekday_and_time(check.wall_ms)),
+        "Plan:".to_owned(),
+    ]);
     lines.extend(check.plan.iter().map(|line| quoted(line)));
-    lines.extend(check.reason.iter().map(|reason| format!("The person's reason: {}", quoted(reason.text()))));
+    lines.extend(
+        check
+            .reason
+            .iter()
+            .map(|reason| format!("The person's reason: {}", quoted(reason.text()))),
+    );
     lines.push("Statements:".to_owned());
     lines
 }
@@ -64,7 +84,9 @@ fn token(brief: &ReviewBrief, broker: BrokerId) -> String {
 
 /// Returns the review of a plan about which the model was not asked or did not answer.
 pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {
-    let prompt = Sha256::new().chain_update(system_message(brief)).chain_update(user_message(brief));
+    let prompt = Sha256::new()
+        .chain_update(system_message(brief))
+        .chain_update(user_message(brief));
     Review {
         brief: brief.clone(),
         prompt: Digest(prompt.finalize().into()),

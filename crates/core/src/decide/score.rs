@@ -1,8 +1,8 @@
 //! Scores the replicas of a partition as its next leader.
 //!
-//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part. The load grows with
-//! each assigned partition, so that the partitions spread over the brokers. Parts are rounded down, so that noise
-//! changes no choice and equal scores share space in the record.
+//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part. The
+//! load grows with each assigned partition, so that the partitions spread over the brokers. Parts
+//! are rounded down, so that noise changes no choice and equal scores share space in the record.
 
 #[cfg(test)]
 mod tests;
@@ -31,11 +31,13 @@ pub struct LeaderScorer<'a> {
     is_topology_stale: bool,
 }
 
-/// Log ends of two brokers can be read this far apart. The growth in this time does not count as lag.
+/// Log ends of two brokers can be read this far apart. The growth in this time does not count as
+/// lag.
 const READING_SKEW_MAX_MS: u64 = 5000;
 
-/// Lags that get the worst score. Log ends can be read 5 s apart, and a busy partition gains tens of thousands of records
-/// and 100 MB in that time. After 30 s, Kafka removes a replica from the ISR by default.
+/// Lags that get the worst score. Log ends can be read 5 s apart, and a busy partition gains tens
+/// of thousands of records and 100 MB in that time. After 30 s, Kafka removes a replica from the
+/// ISR by default.
 const LAG_RECORDS_MAX: u64 = 100_000;
 const LAG_BYTES_MAX: u64 = 1_000_000_000;
 const LAG_MS_MAX: u64 = 30_000;
@@ -43,7 +45,8 @@ const LAG_MS_MAX: u64 = 30_000;
 /// How far above an even share a broker gets the worst load score.
 const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
 
-/// How much each part counts. A lagging leader delays `acks=all` writes and can lose `acks=1` records.
+/// How much each part counts. A lagging leader delays `acks=all` writes and can lose `acks=1`
+/// records.
 const LAG_WEIGHT: u32 = 6;
 const RACK_WEIGHT: u32 = 1;
 const LOAD_WEIGHT: u32 = 2;
@@ -52,7 +55,8 @@ const HEALTH_WEIGHT: u32 = 2;
 /// Parts are rounded down to a multiple of this.
 const ROUNDING_PERMILLE: u32 = 100;
 
-/// If an even share of incoming bytes is below this, the cluster is quiet and the difference does not matter.
+/// If an even share of incoming bytes is below this, the cluster is quiet and the difference does
+/// not matter.
 const QUIET_BYTES_PER_S: u64 = 1 << 20;
 
 /// The load that comes with leading a partition. 0 if unknown.
@@ -94,7 +98,12 @@ impl<'a> LeaderScorer<'a> {
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
             .brokers
             .keys()
-            .map(|broker| (*broker, broker_candidate(*broker, &failed, snapshot, policy)))
+            .map(|broker| {
+                (
+                    *broker,
+                    broker_candidate(*broker, &failed, snapshot, policy),
+                )
+            })
             .collect();
         let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
         for candidate in brokers.values() {
@@ -104,15 +113,23 @@ impl<'a> LeaderScorer<'a> {
         }
         let is_topology_stale = policy.limits.topology_age_max < snapshot.topology_age;
         let even_share = even_share(&brokers);
-        Self { snapshot, failed, brokers, leaders_by_rack, even_share, is_topology_stale }
+        Self {
+            snapshot,
+            failed,
+            brokers,
+            leaders_by_rack,
+            even_share,
+            is_topology_stale,
+        }
     }
 
-    /// Returns all replicas of a partition, each with its score or the first hard rule that it breaks. `ends` contains
-    /// the log end offsets of the replicas.
+    /// Returns all replicas of a partition, each with its score or the first hard rule that it
+    /// breaks. `ends` contains the log end offsets of the replicas.
     ///
-    /// The offsets are some seconds old, and after a failure they can be 3 s older than usual (decision 4). So the best
-    /// score may go to a replica that no longer has the longest log, which can lose more `acks=1` records. Records that
-    /// were acknowledged with `acks=all` are safe, because only in-sync replicas get a score (invariant 7).
+    /// The offsets are some seconds old, and after a failure they can be 3 s older than usual
+    /// (decision 4). So the best score may go to a replica that no longer has the longest log,
+    /// which can lose more `acks=1` records. Records that were acknowledged with `acks=all` are
+    /// safe, because only in-sync replicas get a score (invariant 7).
     pub fn candidates<'c>(
         &'c self,
         id: &PartitionId,
@@ -120,52 +137,78 @@ impl<'a> LeaderScorer<'a> {
         ends: &'c [(BrokerId, LogEnd)],
         load: PartitionLoad,
     ) -> impl Iterator<Item = Candidate> {
-        let longest = ends.iter().map(|(_, end)| end).filter(|end| comparable(end, partition));
+        let longest = ends
+            .iter()
+            .map(|(_, end)| end)
+            .filter(|end| comparable(end, partition));
         let longest = longest.map(|end| end.offset.0).max().unwrap_or_default();
         let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
         let judge = move |(position, broker): (usize, &BrokerId)| {
-            let end = ends.iter().find(|(owner, _)| owner == broker).map(|(_, end)| end);
-            let result = match (self.ineligible(*broker, partition, end, reassigning), self.brokers.get(broker), end) {
+            let end = ends
+                .iter()
+                .find(|(owner, _)| owner == broker)
+                .map(|(_, end)| end);
+            let result = match (
+                self.ineligible(*broker, partition, end, reassigning),
+                self.brokers.get(broker),
+                end,
+            ) {
                 (None, Some(candidate), Some(end)) => {
                     let lag = comparable(end, partition).then(|| longest.minus(end.offset.0));
                     CandidateResult::Score(self.score(candidate, lag, load, position))
                 }
-                (ineligible, _, _) => CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive)),
+                (ineligible, _, _) => {
+                    CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive))
+                }
             };
-            Candidate { broker: *broker, result }
+            Candidate {
+                broker: *broker,
+                result,
+            }
         };
         partition.replicas.iter().enumerate().map(judge)
     }
 
     /// Adds the load of a partition to its new leader.
     pub fn assign_leader(&mut self, broker: BrokerId, load: PartitionLoad) {
-        let Some(candidate) = self.brokers.get_mut(&broker) else { return };
+        let Some(candidate) = self.brokers.get_mut(&broker) else {
+            return;
+        };
         candidate.leaders += 1;
         candidate.coordinators += load.coordinators;
-        candidate.bytes_in = candidate.bytes_in.map(|bytes_in| bytes_in.saturating_add(load.bytes_per_s));
+        candidate.bytes_in = candidate
+            .bytes_in
+            .map(|bytes_in| bytes_in.saturating_add(load.bytes_per_s));
         if let Some(rack) = &candidate.rack {
             *self.leaders_by_rack.entry(rack.clone()).or_default() += 1;
         }
     }
 
-    /// Returns the broker that Kafka would elect if the failed broker were fenced: the first active in-sync replica in
-    /// the list (`PartitionChangeBuilder.electAnyLeader`).
+    /// Returns the broker that Kafka would elect if the failed broker were fenced: the first active
+    /// in-sync replica in the list (`PartitionChangeBuilder.electAnyLeader`).
     pub fn kafka_choice(&self, partition: &Partition) -> Option<BrokerId> {
         let active = |broker: &BrokerId| {
-            let state = self.snapshot.topology.brokers.get(broker).map(|registration| registration.state);
+            let state = self
+                .snapshot
+                .topology
+                .brokers
+                .get(broker)
+                .map(|registration| registration.state);
             matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
         };
         partition
             .replicas
             .iter()
-            .find(|broker| !self.failed.contains(broker) && in_sync(**broker, partition) && active(broker))
+            .find(|broker| {
+                !self.failed.contains(broker) && in_sync(**broker, partition) && active(broker)
+            })
             .copied()
     }
 
     /// Returns the first hard rule that the replica breaks.
     ///
-    /// The rule about a missing log end offset comes after those about the broker, because plans wait for the offset
-    /// only if nothing else is wrong with the replica.
+    /// The rule about a missing log end offset comes after those about the broker, because plans
+    /// wait for the offset only if nothing else is wrong with the replica.
     fn ineligible(
         &self,
         broker: BrokerId,
@@ -180,25 +223,41 @@ impl<'a> LeaderScorer<'a> {
             return Some(Ineligible::NotInIsr);
         }
         let candidate = self.brokers.get(&broker);
-        if let Some(ineligible) = candidate.map_or(Some(Ineligible::NotActive), |candidate| candidate.ineligible) {
+        if let Some(ineligible) = candidate.map_or(Some(Ineligible::NotActive), |candidate| {
+            candidate.ineligible
+        }) {
             return Some(ineligible);
         }
-        let Some(end) = end else { return Some(Ineligible::LogEndUnknown) };
+        let Some(end) = end else {
+            return Some(Ineligible::LogEndUnknown);
+        };
         if reassigning {
             return Some(Ineligible::Reassigning);
         }
-        // A replica with a higher epoch has taken part in an election that is missing in this metadata.
-        let is_outdated = end.leader_epoch.is_some_and(|epoch| partition.leader_epoch < epoch);
+        // A replica with a higher epoch has taken part in an election that is missing in this
+        // metadata.
+        let is_outdated = end
+            .leader_epoch
+            .is_some_and(|epoch| partition.leader_epoch < epoch);
         (is_outdated || self.is_topology_stale).then_some(Ineligible::StaleMetadata)
     }
 
-    /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It then counts as far
-    /// behind.
-    fn score(&self, candidate: &BrokerCandidate, lag: Option<u64>, load: PartitionLoad, position: usize) -> Score {
+    /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It
+    /// then counts as far behind.
+    fn score(
+        &self,
+        candidate: &BrokerCandidate,
+        lag: Option<u64>,
+        load: PartitionLoad,
+        position: usize,
+    ) -> Score {
         let lag_permille = lag.map_or(1000, |lag| permille(lag, LAG_RECORDS_MAX));
         let (bytes, time) = lag.map_or((0, 0), |lag| (lag_bytes(lag, load), lag_ms(lag, load)));
         let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
-            excess_permille(current.saturating_add(load.bytes_per_s), self.even_share.bytes_in.max(QUIET_BYTES_PER_S))
+            excess_permille(
+                current.saturating_add(load.bytes_per_s),
+                self.even_share.bytes_in.max(QUIET_BYTES_PER_S),
+            )
         });
         let internal_permille = match load.coordinators {
             0 => 0,
@@ -207,7 +266,14 @@ impl<'a> LeaderScorer<'a> {
         let load_permille = excess_permille(candidate.leaders + 1, self.even_share.per_broker);
         let rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
             let current = self.leaders_by_rack.get(rack).copied().unwrap_or_default();
-            excess_permille(current + 1, self.even_share.per_rack.get(rack).copied().unwrap_or_default())
+            excess_permille(
+                current + 1,
+                self.even_share
+                    .per_rack
+                    .get(rack)
+                    .copied()
+                    .unwrap_or_default(),
+            )
         });
         let round_down = |part: u32| part - part % ROUNDING_PERMILLE;
         let mut score = Score {
@@ -231,40 +297,70 @@ impl<'a> LeaderScorer<'a> {
 
 /// Returns `true` if the replica can lead without data loss.
 ///
-/// The replica may have left the ISR since the metadata was read, and may then lack acknowledged records. So the
-/// actuator reads the ISR again just before it sends the request (invariant 7). If the replica leaves even later, Kafka
-/// does not elect it, because Tanist requests no unclean election.
+/// The replica may have left the ISR since the metadata was read, and may then lack acknowledged
+/// records. So the actuator reads the ISR again just before it sends the request (invariant 7). If
+/// the replica leaves even later, Kafka does not elect it, because Tanist requests no unclean
+/// election.
 fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
     partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))
 }
 
-/// Log end offsets are comparable if the replica has applied the current leader epoch. An unknown epoch is accepted.
+/// Log end offsets are comparable if the replica has applied the current leader epoch. An unknown
+/// epoch is accepted.
 fn comparable(end: &LogEnd, partition: &Partition) -> bool {
-    end.leader_epoch.is_none_or(|epoch| epoch == partition.leader_epoch)
+    end.leader_epoch
+        .is_none_or(|epoch| epoch == partition.leader_epoch)
 }
 
 /// Converts a lag in records to bytes, with the average size of the partition's records.
 fn lag_bytes(lag: u64, load: PartitionLoad) -> u64 {
-    let bytes = u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s.max(1));
-    if load.records_per_s == 0 { 0 } else { u64::try_from(bytes).unwrap_or(u64::MAX) }
+    let bytes =
+        u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s.max(1));
+    if load.records_per_s == 0 {
+        0
+    } else {
+        u64::try_from(bytes).unwrap_or(u64::MAX)
+    }
 }
 
 /// Converts a lag in records to time, and subtracts the possible time between two readings.
 fn lag_ms(lag: u64, load: PartitionLoad) -> u64 {
     let ms = u128::from(lag) * 1000 / u128::from(load.records_per_s.max(1));
-    if load.records_per_s == 0 { 0 } else { u64::try_from(ms).unwrap_or(u64::MAX).saturating_sub(READING_SKEW_MAX_MS) }
+    if load.records_per_s == 0 {
+        0
+    } else {
+        u64::try_from(ms)
+            .unwrap_or(u64::MAX)
+            .saturating_sub(READING_SKEW_MAX_MS)
+    }
 }
 
 fn weighted(score: &Score) -> u32 {
     let parts = [
         // Lag and load each have three measures. Only the worst one counts.
-        (score.lag_permille.max(score.lag_bytes_permille).max(score.lag_time_permille), LAG_WEIGHT),
+        (
+            score
+                .lag_permille
+                .max(score.lag_bytes_permille)
+                .max(score.lag_time_permille),
+            LAG_WEIGHT,
+        ),
         (score.rack_permille, RACK_WEIGHT),
-        (score.load_permille.max(score.bytes_in_permille).max(score.internal_partitions_permille), LOAD_WEIGHT),
+        (
+            score
+                .load_permille
+                .max(score.bytes_in_permille)
+                .max(score.internal_partitions_permille),
+            LOAD_WEIGHT,
+        ),
         (score.health_permille, HEALTH_WEIGHT),
     ];
     let weight: u32 = parts.iter().map(|(_, weight)| weight).sum();
-    parts.iter().map(|(part, weight)| part * weight).sum::<u32>() / weight.max(1)
+    parts
+        .iter()
+        .map(|(part, weight)| part * weight)
+        .sum::<u32>()
+        / weight.max(1)
 }
 
 fn permille(part: u64, whole: u64) -> u32 {
@@ -278,21 +374,39 @@ fn excess_permille(held: u64, even: u64) -> u32 {
 }
 
 fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
-    let eligible: Vec<&BrokerCandidate> = brokers.values().filter(|candidate| candidate.ineligible.is_none()).collect();
-    // Do not count the partitions of the snapshot. A record contains only the affected ones, and a replay would differ.
+    let eligible: Vec<&BrokerCandidate> = brokers
+        .values()
+        .filter(|candidate| candidate.ineligible.is_none())
+        .collect();
+    // Do not count the partitions of the snapshot. A record contains only the affected ones, and a
+    // replay would differ.
     let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
     let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
     let mut per_rack: BTreeMap<Rack, u64> = BTreeMap::new();
-    for rack in eligible.iter().filter_map(|candidate| candidate.rack.as_ref()) {
+    for rack in eligible
+        .iter()
+        .filter_map(|candidate| candidate.rack.as_ref())
+    {
         *per_rack.entry(rack.clone()).or_default() += 1;
     }
     for members in per_rack.values_mut() {
         *members = (*members * total).div_ceil(count);
     }
-    let bytes_in = brokers.values().filter_map(|candidate| candidate.bytes_in).fold(0, u64::saturating_add);
-    let coordinators: u64 = brokers.values().map(|candidate| candidate.coordinators).sum();
+    let bytes_in = brokers
+        .values()
+        .filter_map(|candidate| candidate.bytes_in)
+        .fold(0, u64::saturating_add);
+    let coordinators: u64 = brokers
+        .values()
+        .map(|candidate| candidate.coordinators)
+        .sum();
     let share = |of: u64| of.div_ceil(count);
-    EvenShare { per_broker: share(total), bytes_in: share(bytes_in), coordinators: share(coordinators), per_rack }
+    EvenShare {
+        per_broker: share(total),
+        bytes_in: share(bytes_in),
+        coordinators: share(coordinators),
+        per_rack,
+    }
 }
 
 fn broker_candidate(
@@ -301,15 +415,28 @@ fn broker_candidate(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BrokerCandidate {
-    let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
+    let rack = snapshot
+        .topology
+        .brokers
+        .get(&broker)
+        .and_then(|registration| registration.rack.clone());
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
-    let failed_rack = failed.first().and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
-    let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
+    let failed_rack = failed
+        .first()
+        .and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
+    let configured = policy
+        .score
+        .promotion
+        .get(&broker)
+        .copied()
+        .unwrap_or(PromotionRule::Neutral);
     // A suspected broker may be the only one left.
     let promotion = match (snapshot.may_lead(broker), configured) {
         (Eligibility::AfterTrial | Eligibility::AfterApproval, _) => Promotion::LastResort,
         _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
-        (Eligibility::NotPreferred, _) | (_, PromotionRule::PreferNot | PromotionRule::Never) => Promotion::PreferNot,
+        (Eligibility::NotPreferred, _) | (_, PromotionRule::PreferNot | PromotionRule::Never) => {
+            Promotion::PreferNot
+        }
         (Eligibility::Yes, PromotionRule::Prefer) => Promotion::Prefer,
         (Eligibility::Yes, PromotionRule::Neutral) => Promotion::Neutral,
     };
@@ -317,7 +444,11 @@ fn broker_candidate(
     BrokerCandidate {
         ineligible: ineligible_broker(broker, failed, snapshot, policy),
         promotion,
-        failed_rack: if rack.is_some() && rack == failed_rack { FailedRack::Yes } else { FailedRack::No },
+        failed_rack: if rack.is_some() && rack == failed_rack {
+            FailedRack::Yes
+        } else {
+            FailedRack::No
+        },
         rack,
         health_permille: health_permille(broker, snapshot, policy),
         leaders: load.partitions_led.into(),
@@ -328,17 +459,21 @@ fn broker_candidate(
 
 /// Returns the first hard rule that the broker breaks, whatever the partition.
 ///
-/// Kafka keeps a failed broker in the ISRs for some seconds, so the ISR does not show that a broker can lead now. A
-/// leader that is unreachable, or learns late of its election, would prolong the outage. These rules can also exclude a
-/// broker that is well. If they exclude all replicas, Tanist elects no leader and leaves the partition to Kafka.
+/// Kafka keeps a failed broker in the ISRs for some seconds, so the ISR does not show that a broker
+/// can lead now. A leader that is unreachable, or learns late of its election, would prolong the
+/// outage. These rules can also exclude a broker that is well. If they exclude all replicas, Tanist
+/// elects no leader and leaves the partition to Kafka.
 pub fn ineligible_broker(
     broker: BrokerId,
     failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Ineligible> {
-    let state =
-        snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unregistered, |registration| registration.state);
+    let state = snapshot
+        .topology
+        .brokers
+        .get(&broker)
+        .map_or(BrokerState::Unregistered, |registration| registration.state);
     if failed.contains(&broker) {
         Some(Ineligible::FailedBroker)
     } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
@@ -356,9 +491,12 @@ pub fn ineligible_broker(
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)
     } else if snapshot.may_lead(broker).is_suspected()
-        && !failed.iter().all(|failed| will_be_fenced(*failed, snapshot, policy))
+        && !failed
+            .iter()
+            .all(|failed| will_be_fenced(*failed, snapshot, policy))
     {
-        // If its failure lasts, Kafka shrinks the ISR to it, and the old leader cannot take over again when it recovers.
+        // If its failure lasts, Kafka shrinks the ISR to it, and the old leader cannot take over
+        // again when it recovers.
         Some(Ineligible::Suspected)
     } else {
         None
@@ -371,12 +509,16 @@ fn will_be_fenced(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
         && votes::is_lagging(broker, snapshot, policy)
 }
 
-/// Returns the longest silence relative to the timeout, among the nodes that do not see the broker as healthy.
+/// Returns the longest silence relative to the timeout, among the nodes that do not see the broker
+/// as healthy.
 fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     votes::broker_observations(broker, snapshot, policy)
         .filter(|observation| observation.reachability != Reachability::Reachable)
-        .map(|own| own.silent_for.map_or(1000, |silent| permille(millis(silent), millis(own.timeout))))
+        .map(|own| {
+            own.silent_for
+                .map_or(1000, |silent| permille(millis(silent), millis(own.timeout)))
+        })
         .max()
         .unwrap_or(0)
 }

@@ -11,7 +11,8 @@ pub(super) fn flatten<T: Serialize>(value: &T) -> BTreeMap<String, String> {
     let mut flat = BTreeMap::new();
     match serde_json::to_value(value) {
         Ok(tree) => descend(String::new(), &tree, &mut flat),
-        // The policy can always be serialized. If that ever changes, the result must not equal any other policy.
+        // The policy can always be serialized. If that ever changes, the result must not equal any
+        // other policy.
         Err(error) => {
             flat.insert("unserialisable".to_owned(), error.to_string());
         }
@@ -22,7 +23,11 @@ pub(super) fn flatten<T: Serialize>(value: &T) -> BTreeMap<String, String> {
 fn descend(path: String, value: &Value, flat: &mut BTreeMap<String, String>) {
     if let Value::Object(fields) = value {
         for (name, field) in fields {
-            let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+            let path = if path.is_empty() {
+                name.clone()
+            } else {
+                format!("{path}.{name}")
+            };
             descend(path, field, flat);
         }
     } else {
@@ -44,7 +49,10 @@ fn insert(fields: &mut Map<String, Value>, path: &str, leaf: Value) -> Result<()
         fields.insert(path.to_owned(), leaf);
         return Ok(());
     };
-    match fields.entry(head).or_insert_with(|| Value::Object(Map::new())) {
+    match fields
+        .entry(head)
+        .or_insert_with(|| Value::Object(Map::new()))
+    {
         Value::Object(inner) => insert(inner, rest, leaf),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
             Err(format!("{path}: {head} is a value, not a section"))
@@ -65,7 +73,12 @@ pub(super) mod pairs {
         serializer.collect_seq(map)
     }
 
-    pub(in super::super) fn deserialize<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>, D: Deserializer<'de>>(
+    pub(in super::super) fn deserialize<
+        'de,
+        K: Deserialize<'de> + Ord,
+        V: Deserialize<'de>,
+        D: Deserializer<'de>,
+    >(
         deserializer: D,
     ) -> Result<BTreeMap<K, V>, D::Error> {
         Vec::deserialize(deserializer).map(BTreeMap::from_iter)
@@ -81,11 +94,23 @@ mod tests {
     #[test]
     fn policy_can_be_restored_from_its_recorded_settings() {
         let mut policy = Policy::default();
-        policy.score.promotion.insert(BrokerId(3), PromotionRule::Never);
-        policy.change.owners.insert("orders.v1*".to_owned(), TopicOwner::Strimzi);
+        policy
+            .score
+            .promotion
+            .insert(BrokerId(3), PromotionRule::Never);
+        policy
+            .change
+            .owners
+            .insert("orders.v1*".to_owned(), TopicOwner::Strimzi);
         let settings = policy.settings();
-        assert_eq!(settings.get("detect.timeout_ms").map(String::as_str), Some("3000"));
-        assert_eq!(settings.get("score.promotion.3").map(String::as_str), Some("\"never\""));
+        assert_eq!(
+            settings.get("detect.timeout_ms").map(String::as_str),
+            Some("3000")
+        );
+        assert_eq!(
+            settings.get("score.promotion.3").map(String::as_str),
+            Some("\"never\"")
+        );
         assert_eq!(Policy::from_settings(&settings), Ok(policy));
     }
 

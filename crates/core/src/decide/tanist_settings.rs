@@ -1,4 +1,5 @@
-//! Changes Tanist's own settings while it runs. All nodes use the new values at once, and after a restart.
+//! Changes Tanist's own settings while it runs. All nodes use the new values at once, and after a
+//! restart.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use serde_json::Value as Json;
 use super::change::{invalid_value, unknown_setting};
 use super::policy::{Mode, Policy};
 use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+    Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep,
+    ChangeWarning,
 };
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::people::PersonSetting;
@@ -44,31 +46,49 @@ pub fn plan_tanist_change(
         ChangeRequest::TanistSetting { name, value, .. } => (name, value),
         // Operators may undo changes, but only admins may change Tanist.
         ChangeRequest::Undo { change } => {
-            return changes.get(change)?.plan.tanist_setting().map(|_| Err(ChangeRefusal::OnlyForAdmins));
+            return changes
+                .get(change)?
+                .plan
+                .tanist_setting()
+                .map(|_| Err(ChangeRefusal::OnlyForAdmins));
         }
         _ => return None,
     };
-    let running = changes.iter().find(|(_, change)| change.is_active()).map(|(id, _)| *id);
-    Some(plan_value(file, changed, name, value.as_deref()).and_then(|new| {
-        let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
-        if ends_failover && let Some(change) = running {
-            return Err(ChangeRefusal::ChangeIsRunning { change });
-        }
-        let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
-            && new.risk != Risk::None
-            && new.policy.act.fast_failover != FastFailover::Never;
-        let warnings =
-            [(ends_failover, ChangeWarning::EndsFailover), (allows_fast_failover, ChangeWarning::AllowsFastFailover)];
-        let step = ChangeStep::ChangeTanist { name: name.clone(), from: own(name), to: new.value };
-        Ok(ChangePlan {
-            request: request.clone(),
-            risk: new.risk,
-            steps: vec![step],
-            finally: None,
-            preview: ChangePreview::default(),
-            warnings: warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect(),
-        })
-    }))
+    let running = changes
+        .iter()
+        .find(|(_, change)| change.is_active())
+        .map(|(id, _)| *id);
+    Some(
+        plan_value(file, changed, name, value.as_deref()).and_then(|new| {
+            let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
+            if ends_failover && let Some(change) = running {
+                return Err(ChangeRefusal::ChangeIsRunning { change });
+            }
+            let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
+                && new.risk != Risk::None
+                && new.policy.act.fast_failover != FastFailover::Never;
+            let warnings = [
+                (ends_failover, ChangeWarning::EndsFailover),
+                (allows_fast_failover, ChangeWarning::AllowsFastFailover),
+            ];
+            let step = ChangeStep::ChangeTanist {
+                name: name.clone(),
+                from: own(name),
+                to: new.value,
+            };
+            Ok(ChangePlan {
+                request: request.clone(),
+                risk: new.risk,
+                steps: vec![step],
+                finally: None,
+                preview: ChangePreview::default(),
+                warnings: warnings
+                    .into_iter()
+                    .filter_map(|(applies, warning)| applies.then_some(warning))
+                    .collect(),
+            })
+        }),
+    )
 }
 
 struct NewValue {
@@ -87,16 +107,25 @@ fn plan_value(
 ) -> Result<NewValue, ChangeRefusal> {
     let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
     if let Some(setting) = PersonSetting::from_name(name) {
-        value.map_or(Ok(()), |value| setting.check(value)).map_err(|allowed| invalid(allowed.to_owned()))?;
+        value
+            .map_or(Ok(()), |value| setting.check(value))
+            .map_err(|allowed| invalid(allowed.to_owned()))?;
         let value = value.map(str::to_owned);
         if value == changed.get(name).map(|now| now.value.clone()) {
             return Err(ChangeRefusal::NothingToChange);
         }
         // Only admins can request this, and lost tokens must end at once.
-        return Ok(NewValue { value, policy: file.clone(), risk: Risk::None });
+        return Ok(NewValue {
+            value,
+            policy: file.clone(),
+            risk: Risk::None,
+        });
     }
     let Some(setting) = tanist_setting(name) else {
-        return Err(unknown_setting(name, TANIST_SETTINGS.iter().map(|setting| setting.name)));
+        return Err(unknown_setting(
+            name,
+            TANIST_SETTINGS.iter().map(|setting| setting.name),
+        ));
     };
     let before = with_changed_settings(file, changed);
     let mut policy = before.clone();
@@ -112,14 +141,21 @@ fn plan_value(
         // Otherwise, a person whom a house rule stops could remove it without an approval.
         BolderValue::Any => Risk::Costly,
     };
-    Ok(NewValue { value: value.map(|_| new), policy, risk })
+    Ok(NewValue {
+        value: value.map(|_| new),
+        policy,
+        risk,
+    })
 }
 
 /// Sets a value as people write it. Errors: the values that are allowed.
 fn set(policy: &mut Policy, name: &str, text: &str) -> Result<(), String> {
     let written = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     let mut entries = policy.entries();
-    let entry = entries.iter_mut().find(|entry| entry.name == name).ok_or_else(String::new)?;
+    let entry = entries
+        .iter_mut()
+        .find(|entry| entry.name == name)
+        .ok_or_else(String::new)?;
     let allowed = allowed(entry);
     entry.set(written).map_err(|_error| allowed)
 }
@@ -138,12 +174,18 @@ fn allowed(setting: &Setting<'_>) -> String {
 
 fn value_of(policy: &Policy, name: &str) -> String {
     let mut policy = policy.clone();
-    let value = policy.entries().into_iter().find(|entry| entry.name == name).map(|entry| entry.value);
+    let value = policy
+        .entries()
+        .into_iter()
+        .find(|entry| entry.name == name)
+        .map(|entry| entry.value);
     value.as_ref().map(plain).unwrap_or_default()
 }
 
 fn plain(value: &Json) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Returns a number that grows with the value.
@@ -163,8 +205,19 @@ fn amount(value: &str) -> u128 {
         })
     };
     let bytes = || parse_bytes(value).and_then(|bytes| bytes.try_into().ok());
-    let span = || humantime::parse_duration(value).ok().map(|span| span.as_millis());
-    value.parse().ok().or_else(mode).or_else(fast_failover).or_else(span).or_else(bytes).unwrap_or_default()
+    let span = || {
+        humantime::parse_duration(value)
+            .ok()
+            .map(|span| span.as_millis())
+    };
+    value
+        .parse()
+        .ok()
+        .or_else(mode)
+        .or_else(fast_failover)
+        .or_else(span)
+        .or_else(bytes)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -181,17 +234,37 @@ mod tests {
             reason: None,
             wall_ms: 0,
         };
-        values.iter().map(|(name, value)| ((*name).to_owned(), setting(value))).collect()
+        values
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), setting(value)))
+            .collect()
     }
 
-    /// Plans `name=value` for a file with the defaults, and returns the new value and the risk, or why not.
+    /// Plans `name=value` for a file with the defaults, and returns the new value and the risk, or
+    /// why not.
     fn plan(before: &[(&str, &str)], name: &str, value: Option<&str>) -> String {
         let value = value.map(str::to_owned);
-        let request = ChangeRequest::TanistSetting { name: name.to_owned(), value, reason: None };
-        match plan_tanist_change(&request, &Policy::default(), &changed(before), &BTreeMap::new()).unwrap() {
+        let request = ChangeRequest::TanistSetting {
+            name: name.to_owned(),
+            value,
+            reason: None,
+        };
+        match plan_tanist_change(
+            &request,
+            &Policy::default(),
+            &changed(before),
+            &BTreeMap::new(),
+        )
+        .unwrap()
+        {
             Ok(plan) => {
                 let (_, from, to) = plan.tanist_setting().unwrap();
-                format!("{} -> {}, {:?}", from.as_deref().unwrap_or("file"), to.as_deref().unwrap_or("file"), plan.risk)
+                format!(
+                    "{} -> {}, {:?}",
+                    from.as_deref().unwrap_or("file"),
+                    to.as_deref().unwrap_or("file"),
+                    plan.risk
+                )
             }
             Err(ChangeRefusal::InvalidValue { allowed, .. }) => allowed,
             Err(ChangeRefusal::UnknownSetting { .. }) => "unknown".to_owned(),
@@ -201,12 +274,27 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_range_and_a_default() {
-        for setting in TANIST_SETTINGS.iter().filter(|setting| setting.name != HOUSE_RULES) {
+        for setting in TANIST_SETTINGS
+            .iter()
+            .filter(|setting| setting.name != HOUSE_RULES)
+        {
             let mut policy = Policy::default();
             let entries = policy.entries();
-            let entry = entries.iter().find(|entry| entry.name == setting.name).unwrap();
-            assert_eq!(entry.range.is_none(), [MODE, FAST_FAILOVER].contains(&setting.name), "{}", setting.name);
-            assert!(setting.name == MODE || 0 < amount(&plain(&entry.value)), "{}", setting.name);
+            let entry = entries
+                .iter()
+                .find(|entry| entry.name == setting.name)
+                .unwrap();
+            assert_eq!(
+                entry.range.is_none(),
+                [MODE, FAST_FAILOVER].contains(&setting.name),
+                "{}",
+                setting.name
+            );
+            assert!(
+                setting.name == MODE || 0 < amount(&plain(&entry.value)),
+                "{}",
+                setting.name
+            );
         }
     }
 
@@ -217,14 +305,22 @@ mod tests {
             ("act.mode", Some("AUTO"), "observe, approve or auto"),
             ("act.mode", Some("observe"), "NothingToChange"),
             ("act.fast_failover", Some("never"), "file -> never, None"),
-            ("act.fast_failover", Some("always"), "file -> always, Reversible"),
+            (
+                "act.fast_failover",
+                Some("always"),
+                "file -> always, Reversible",
+            ),
             ("act.fast_failover", Some("true"), "never, tested or always"),
             ("act.failback_after", Some("600s"), "file -> 10m, None"),
             ("act.failback_after", Some("1m"), "file -> 1m, Reversible"),
             ("act.failback_after", Some("60"), "1s to 1d"),
             ("act.failback_after", Some("2d"), "1s to 1d"),
             ("change.throttle", Some("20MB"), "file -> 20MB, None"),
-            ("change.throttle", Some("200MB"), "file -> 200MB, Reversible"),
+            (
+                "change.throttle",
+                Some("200MB"),
+                "file -> 200MB, Reversible",
+            ),
             ("change.throttle", Some("2"), "1MB to 100GB"),
             ("detect.timeout", Some("500ms"), "1s to 1m"),
             ("detect.timeout", None, "NothingToChange"),
@@ -235,35 +331,74 @@ mod tests {
         }
         let before = [("act.mode", "auto"), ("detect.timeout", "5s")];
         assert_eq!(plan(&before, "act.mode", None), "auto -> file, None");
-        assert_eq!(plan(&before, "act.mode", Some("approve")), "auto -> approve, None");
-        assert_eq!(plan(&before, "detect.timeout", None), "5s -> file, Reversible");
+        assert_eq!(
+            plan(&before, "act.mode", Some("approve")),
+            "auto -> approve, None"
+        );
+        assert_eq!(
+            plan(&before, "detect.timeout", None),
+            "5s -> file, Reversible"
+        );
     }
 
     #[test]
     fn house_rules_change_only_with_an_approval() {
         let rules = |value: &str| plan(&[(HOUSE_RULES, r#"["Old."]"#)], HOUSE_RULES, Some(value));
-        assert_eq!(rules(r#"["Old.", " New. "]"#), r#"["Old."] -> ["Old.","New."], Costly"#);
-        assert_eq!(rules("One.\r\n\r\nTwo."), r#"["Old."] -> ["One.","Two."], Costly"#);
+        assert_eq!(
+            rules(r#"["Old.", " New. "]"#),
+            r#"["Old."] -> ["Old.","New."], Costly"#
+        );
+        assert_eq!(
+            rules("One.\r\n\r\nTwo."),
+            r#"["Old."] -> ["One.","Two."], Costly"#
+        );
         assert_eq!(rules("[]"), r#"["Old."] -> [], Costly"#);
-        for invalid in
-            ["", r#"[" "]"#, r#"["Open"#, r#"["\u001b[2J"]"#, "7", &"long ".repeat(61), &"Rule.\n".repeat(21)]
-        {
-            assert!(rules(invalid).starts_with("a list of at most 20 rules"), "{invalid}");
+        for invalid in [
+            "",
+            r#"[" "]"#,
+            r#"["Open"#,
+            r#"["\u001b[2J"]"#,
+            "7",
+            &"long ".repeat(61),
+            &"Rule.\n".repeat(21),
+        ] {
+            assert!(
+                rules(invalid).starts_with("a list of at most 20 rules"),
+                "{invalid}"
+            );
         }
     }
 
     #[test]
     fn admins_decide_at_once_what_people_may_do() {
-        assert_eq!(plan(&[], "api.roles.olga", Some("approver")), "file -> approver, None");
-        assert_eq!(plan(&[], "api.roles.olga", Some("king")), "none, reader, assistant, operator, approver or admin");
-        assert_eq!(plan(&[("api.roles.olga", "approver")], "api.roles.olga", None), "approver -> file, None");
+        assert_eq!(
+            plan(&[], "api.roles.olga", Some("approver")),
+            "file -> approver, None"
+        );
+        assert_eq!(
+            plan(&[], "api.roles.olga", Some("king")),
+            "none, reader, assistant, operator, approver or admin"
+        );
+        assert_eq!(
+            plan(&[("api.roles.olga", "approver")], "api.roles.olga", None),
+            "approver -> file, None"
+        );
         assert_eq!(plan(&[], "api.tokens.olga", None), "NothingToChange");
         assert!(plan(&[], "api.tokens.olga", Some("secret")).contains("tanist people token"));
     }
 
     #[test]
     fn changed_values_replace_those_of_the_file() {
-        let policy = with_changed_settings(&Policy::default(), &changed(&[("act.mode", "auto"), ("act.unknown", "1")]));
-        assert_eq!(policy, Policy { mode: Mode::Auto, ..Policy::default() });
+        let policy = with_changed_settings(
+            &Policy::default(),
+            &changed(&[("act.mode", "auto"), ("act.unknown", "1")]),
+        );
+        assert_eq!(
+            policy,
+            Policy {
+                mode: Mode::Auto,
+                ..Policy::default()
+            }
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Finds replicas that catch up so slowly that somebody has to change the replication throttle (KIP-73).
+//! Finds replicas that catch up so slowly that somebody has to change the replication throttle
+//! (KIP-73).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,8 +21,12 @@ struct LimitedCopies {
     partitions: BTreeSet<PartitionId>,
 }
 
-/// Returns the copies that a throttle delays too much. Ignores the partitions for which `is_planned` returns `true`.
-pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -> bool) -> Option<ThrottledCopies> {
+/// Returns the copies that a throttle delays too much. Ignores the partitions for which
+/// `is_planned` returns `true`.
+pub fn throttled_copies(
+    readings: &Readings,
+    is_planned: impl Fn(&PartitionId) -> bool,
+) -> Option<ThrottledCopies> {
     let topology = readings.topology()?;
     // Each broker has one limit as a leader and another one as a follower.
     let mut limits: BTreeMap<(BrokerId, &str), LimitedCopies> = BTreeMap::new();
@@ -30,17 +35,42 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
         if named.iter().all(|replicas| replicas.is_empty()) {
             continue;
         }
-        for (id, partition) in topology.partitions_of(*topic).filter(|(id, _)| !is_planned(id)) {
-            let Some(leader) = partition.leader else { continue };
+        for (id, partition) in topology
+            .partitions_of(*topic)
+            .filter(|(id, _)| !is_planned(id))
+        {
+            let Some(leader) = partition.leader else {
+                continue;
+            };
             let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
-            let growth = readings.log_dirs.get(&leader).and_then(|dirs| dirs.rate(&id)).unwrap_or(0);
-            let behind = partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker));
+            let growth = readings
+                .log_dirs
+                .get(&leader)
+                .and_then(|dirs| dirs.rate(&id))
+                .unwrap_or(0);
+            let behind = partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(|broker| !partition.isr.contains(broker));
             for follower in behind.filter(|broker| topology.is_active(*broker)) {
-                let missing = size(leader).unwrap_or(0).saturating_sub(size(follower).unwrap_or(0));
-                for ((broker, rate), replicas) in [leader, follower].into_iter().zip(THROTTLE_RATES).zip(named) {
-                    let own = readings.broker_settings.get(&broker).and_then(|known| known.effective.get(rate));
+                let missing = size(leader)
+                    .unwrap_or(0)
+                    .saturating_sub(size(follower).unwrap_or(0));
+                for ((broker, rate), replicas) in [leader, follower]
+                    .into_iter()
+                    .zip(THROTTLE_RATES)
+                    .zip(named)
+                {
+                    let own = readings
+                        .broker_settings
+                        .get(&broker)
+                        .and_then(|known| known.effective.get(rate));
                     let limit = own.and_then(|limit| limit.parse().ok());
-                    let Some(bytes_per_s) = limit.filter(|_| names_replica(replicas, id, broker)) else { continue };
+                    let Some(bytes_per_s) = limit.filter(|_| names_replica(replicas, id, broker))
+                    else {
+                        continue;
+                    };
                     let copies = limits.entry((broker, rate)).or_default();
                     copies.bytes_per_s = bytes_per_s;
                     copies.missing_bytes = copies.missing_bytes.saturating_add(missing);
@@ -55,20 +85,28 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
         .map(|((broker, _), copies)| (broker, copies.takes(), copies))
         .filter(|(_, takes, _)| takes.is_none_or(|takes| TOO_LONG < takes))
         .collect();
-    let partitions: BTreeSet<PartitionId> =
-        slow.iter().flat_map(|(.., copies)| copies.partitions.iter().copied()).collect();
+    let partitions: BTreeSet<PartitionId> = slow
+        .iter()
+        .flat_map(|(.., copies)| copies.partitions.iter().copied())
+        .collect();
     Some(ThrottledCopies {
         partitions: partitions.into_iter().collect(),
         brokers: slow.iter().map(|(broker, ..)| *broker).collect(),
         bytes_per_s: slow.iter().map(|(.., copies)| copies.bytes_per_s).min()?,
-        takes: slow.iter().map(|(_, takes, _)| *takes).reduce(|longest, takes| Some(longest?.max(takes?))).flatten(),
+        takes: slow
+            .iter()
+            .map(|(_, takes, _)| *takes)
+            .reduce(|longest, takes| Some(longest?.max(takes?)))
+            .flatten(),
     })
 }
 
 impl LimitedCopies {
     fn takes(&self) -> Option<Duration> {
         let left = self.bytes_per_s.saturating_sub(self.new_bytes_per_s);
-        self.missing_bytes.checked_div(left).map(Duration::from_secs)
+        self.missing_bytes
+            .checked_div(left)
+            .map(Duration::from_secs)
     }
 }
 
@@ -89,7 +127,8 @@ mod tests {
 
     const GB: u64 = 1_000_000_000;
 
-    /// Copies 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per second.
+    /// Copies 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per
+    /// second.
     fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
         let mut readings = Readings::default();
         readings.note_topology(&topology_reading(
@@ -97,14 +136,24 @@ mod tests {
             Timestamp(1),
         ));
         let reading = |broker, second: u64, bytes| {
-            log_dirs_reading(broker, Timestamp(second * 1_000_000), Vec::new(), [(partition(0), bytes)].into())
+            log_dirs_reading(
+                broker,
+                Timestamp(second * 1_000_000),
+                Vec::new(),
+                [(partition(0), bytes)].into(),
+            )
         };
         readings.note_log_dirs(&reading(1, 10, 800 * GB - 10 * written));
         readings.note_log_dirs(&reading(1, 20, 800 * GB));
         readings.note_log_dirs(&reading(2, 20, 0));
         let rate = BTreeMap::from([(THROTTLE_RATES[0].to_owned(), bytes_per_s.to_owned())]);
-        let settings = BrokerSettings { effective: rate, ..BrokerSettings::default() };
-        readings.broker_settings.insert(BrokerId(1), Arc::new(settings));
+        let settings = BrokerSettings {
+            effective: rate,
+            ..BrokerSettings::default()
+        };
+        readings
+            .broker_settings
+            .insert(BrokerId(1), Arc::new(settings));
         let named = [(THROTTLED_REPLICAS[0].to_owned(), replicas.to_owned())].into();
         readings.topic_settings = Arc::new([(topic(1), named)].into());
         throttled_copies(&readings, |_| false)
@@ -112,13 +161,26 @@ mod tests {
 
     #[test]
     fn only_copies_that_take_weeks_are_reported() {
-        let days =
-            |found: Option<ThrottledCopies>| found.map(|copies| copies.takes.map(|takes| takes.as_secs() / 86_400));
+        let days = |found: Option<ThrottledCopies>| {
+            found.map(|copies| copies.takes.map(|takes| takes.as_secs() / 86_400))
+        };
         assert_eq!(days(copies("10", "*", 0)), Some(Some(925_925)));
         assert_eq!(days(copies("10", "0:1", 0)), Some(Some(925_925)));
-        assert_eq!(days(copies("10", "0:3,1:1", 0)), None, "another replica is throttled");
+        assert_eq!(
+            days(copies("10", "0:3,1:1", 0)),
+            None,
+            "another replica is throttled"
+        );
         assert_eq!(days(copies("5000000", "*", 0)), None, "less than two days");
-        assert_eq!(days(copies("5000000", "*", 4_500_000)), Some(Some(18)), "producers use the limit too");
-        assert_eq!(days(copies("5000000", "*", 6_000_000)), Some(None), "it never ends");
+        assert_eq!(
+            days(copies("5000000", "*", 4_500_000)),
+            Some(Some(18)),
+            "producers use the limit too"
+        );
+        assert_eq!(
+            days(copies("5000000", "*", 6_000_000)),
+            Some(None),
+            "it never ends"
+        );
     }
 }

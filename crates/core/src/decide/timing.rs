@@ -5,23 +5,26 @@ use std::time::Duration;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::observation::{LOG_END_INTERVAL, PING_INTERVAL};
 
-/// How often a node judges the brokers and sends its report, and the leader decides, if nothing changes.
+/// How often a node judges the brokers and sends its report, and the leader decides, if nothing
+/// changes.
 pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
 
 /// By default, Kafka has fenced a dead broker after this time, and its partitions have new leaders.
 pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// A follower that works has each record after this time, even if it had to wait once (`replica.fetch.backoff.ms`). So
-/// suspicious partitions are sampled this often.
+/// A follower that works has each record after this time, even if it had to wait once
+/// (`replica.fetch.backoff.ms`). So suspicious partitions are sampled this often.
 pub const COPIED_WITHIN: Duration = Duration::from_secs(1);
 
-/// An offset stands still if two samples show it that are this far apart. Samples can be a little early.
+/// An offset stands still if two samples show it that are this far apart. Samples can be a little
+/// early.
 pub const STILL_MIN: Duration = COPIED_WITHIN.saturating_sub(Duration::from_millis(100));
 
 /// Two regular readings of the offsets are at least this far apart.
 pub const READING_GAP_MIN: Duration = LOG_END_INTERVAL.saturating_sub(Duration::from_secs(1));
 
-/// A high watermark that stands still for this long, although its leader has more records, holds producers up.
+/// A high watermark that stands still for this long, although its leader has more records, holds
+/// producers up.
 pub const STOPPED_AFTER: Duration = COPIED_WITHIN.saturating_mul(3);
 
 /// How long the followers of a broker on trial may take to copy a record from it.
@@ -42,7 +45,9 @@ const _: () = {
         "a trial ends before its partition can cause a finding"
     );
 
-    let found_within = SETTLES_WITHIN.saturating_add(LOG_END_INTERVAL).saturating_add(STOPPED_AFTER);
+    let found_within = SETTLES_WITHIN
+        .saturating_add(LOG_END_INTERVAL)
+        .saturating_add(STOPPED_AFTER);
     assert!(
         found_within.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
         "a new leader that is cut off is found while others are still in sync"

@@ -1,7 +1,7 @@
 //! Finds the brokers that have failed together, such as those of a rack. They get one plan.
 //!
-//! Only one plan runs at a time, and each takes up to some seconds. With a plan for each broker, the last ones of a rack would
-//! wait as long as with Kafka alone.
+//! Only one plan runs at a time, and each takes up to some seconds. With a plan for each broker,
+//! the last ones of a rack would wait as long as with Kafka alone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +15,20 @@ use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::observation::{BrokerObservation, PING_INTERVAL, Reachability};
 use tanist_model::snapshot::Snapshot;
 
-/// One plan covers at most this many partitions, unless a single broker has more. Its record then has about 3 MB.
+/// One plan covers at most this many partitions, unless a single broker has more. Its record then
+/// has about 3 MB.
 const PARTITIONS_MAX: u32 = 30_000;
 
 /// The pings of two brokers are up to one interval apart, and the reports about them another one.
 const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
 
-/// Groups findings by the plan that answers them. The first of each group gives the plan its incident.
-pub(super) fn group(findings: Vec<Finding>, snapshot: &Snapshot, policy: &Policy) -> Vec<Vec<Finding>> {
+/// Groups findings by the plan that answers them. The first of each group gives the plan its
+/// incident.
+pub(super) fn group(
+    findings: Vec<Finding>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vec<Vec<Finding>> {
     if findings.len() == 1 {
         return vec![findings];
     }
@@ -30,15 +36,22 @@ pub(super) fn group(findings: Vec<Finding>, snapshot: &Snapshot, policy: &Policy
     let mut groups = Vec::new();
     let mut by_rack: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for finding in findings {
-        let Some(remedy) = remedy(finding.kind).filter(|remedy| can_share_plan(&finding, *remedy, snapshot, policy))
+        let Some(remedy) = remedy(finding.kind)
+            .filter(|remedy| can_share_plan(&finding, *remedy, snapshot, policy))
         else {
             groups.push(vec![finding]);
             continue;
         };
-        // The plan for a gray failure can need an approval, for which a dead neighbour must not wait.
+        // The plan for a gray failure can need an approval, for which a dead neighbour must not
+        // wait.
         let gray_kind = finding.kind.is_gray().then_some(finding.kind);
-        let group = by_rack.entry((rack_of(finding.broker, snapshot), remedy, gray_kind)).or_default();
-        let loads = group.iter().chain([&finding]).filter_map(|member| snapshot.loads.get(&member.broker));
+        let group = by_rack
+            .entry((rack_of(finding.broker, snapshot), remedy, gray_kind))
+            .or_default();
+        let loads = group
+            .iter()
+            .chain([&finding])
+            .filter_map(|member| snapshot.loads.get(&member.broker));
         let partitions: u32 = loads.map(|load| load.shared_isrs).sum();
         if !group.is_empty() && partitions > PARTITIONS_MAX {
             groups.push(std::mem::take(group));
@@ -51,11 +64,13 @@ pub(super) fn group(findings: Vec<Finding>, snapshot: &Snapshot, policy: &Policy
     groups
 }
 
-/// Returns whether a broker needs an ordinary failover. One that is back in an ISR after its failover needs a decision of its own.
+/// Returns whether a broker needs an ordinary failover. One that is back in an ISR after its
+/// failover needs a decision of its own.
 fn can_share_plan(finding: &Finding, remedy: Remedy, snapshot: &Snapshot, policy: &Policy) -> bool {
     let broker = finding.broker;
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
-    let is_needed = load.partitions_led > 0 || remedy == Remedy::RemoveFromIsr && load.shared_isrs > 0;
+    let is_needed =
+        load.partitions_led > 0 || remedy == Remedy::RemoveFromIsr && load.shared_isrs > 0;
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
@@ -64,30 +79,42 @@ fn can_share_plan(finding: &Finding, remedy: Remedy, snapshot: &Snapshot, policy
         return false;
     }
 
-    let Some(outage) = snapshot.outage(broker) else { return true };
+    let Some(outage) = snapshot.outage(broker) else {
+        return true;
+    };
     // The record of a decision about another broker has this broker's load, but not its partitions.
-    let is_back_in_isr =
-        outage.removed_from_isr.len() > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
+    let is_back_in_isr = outage.removed_from_isr.len()
+        > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
     has_failed_again(broker, snapshot, policy) || outage.attempts < ATTEMPTS_MAX && !is_back_in_isr
 }
 
-/// Returns whether another broker of the same rack seems to have failed at the same moment, and has no finding yet.
+/// Returns whether another broker of the same rack seems to have failed at the same moment, and has
+/// no finding yet.
 pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     if !finding.kind.is_failure() || finding.unreachable_for >= NOTICED_TOGETHER_WITHIN {
         return false;
     }
 
     let rack = rack_of(finding.broker, snapshot);
-    let leaders = snapshot.loads.iter().filter(|(_, load)| load.partitions_led > 0).map(|(broker, _)| *broker);
-    leaders.filter(|other| rack_of(*other, snapshot) == rack).any(|other| {
-        broker_observations(other, snapshot, policy).any(is_about_to_fail)
-            && detect_broker(other, snapshot, policy).is_none()
-    })
+    let leaders = snapshot
+        .loads
+        .iter()
+        .filter(|(_, load)| load.partitions_led > 0)
+        .map(|(broker, _)| *broker);
+    leaders
+        .filter(|other| rack_of(*other, snapshot) == rack)
+        .any(|other| {
+            broker_observations(other, snapshot, policy).any(is_about_to_fail)
+                && detect_broker(other, snapshot, policy).is_none()
+        })
 }
 
 fn is_about_to_fail(seen: &BrokerObservation) -> bool {
-    let times_out_soon = seen.silent_for.is_some_and(|silent_for| silent_for + NOTICED_TOGETHER_WITHIN >= seen.timeout);
-    seen.reachability.is_unreachable() || seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon)
+    let times_out_soon = seen
+        .silent_for
+        .is_some_and(|silent_for| silent_for + NOTICED_TOGETHER_WITHIN >= seen.timeout);
+    seen.reachability.is_unreachable()
+        || seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon)
 }
 
 fn rack_of(broker: BrokerId, snapshot: &Snapshot) -> Option<&Rack> {

@@ -1,7 +1,8 @@
-//! Tracks what one node observes of each broker: reachability, metadata lag, client traffic and gray failures.
+//! Tracks what one node observes of each broker: reachability, metadata lag, client traffic and
+//! gray failures.
 //!
-//! A node observes brokers only through the listener that clients use in its network. The result is this node's vote,
-//! not a finding.
+//! A node observes brokers only through the listener that clients use in its network. The result is
+//! this node's vote, not a finding.
 
 mod change_key;
 mod client_traffic;
@@ -25,13 +26,14 @@ use super::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{CurrentTopology, Readings};
 use tanist_model::ids::{BrokerId, Listener, NodeId, PartitionId};
 use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest,
-    Reachability, Report,
+    BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind,
+    ProbeRequest, Reachability, Report,
 };
 use tanist_model::operator::view::DetectionView;
 use tanist_model::time::Timestamp;
 
-/// The most partitions that one extra offset probe names. Above this number, a request for all partitions is smaller.
+/// The most partitions that one extra offset probe names. Above this number, a request for all
+/// partitions is smaller.
 const PROBE_PARTITIONS_MAX: usize = 1000;
 
 #[derive(Debug, Clone)]
@@ -57,7 +59,12 @@ pub struct TrackerUpdate {
 }
 
 impl BrokerTracker {
-    pub fn new(me: NodeId, policy: &Policy, listener: Listener, no_vote_on: BTreeSet<BrokerId>) -> Self {
+    pub fn new(
+        me: NodeId,
+        policy: &Policy,
+        listener: Listener,
+        no_vote_on: BTreeSet<BrokerId>,
+    ) -> Self {
         Self {
             me,
             policy: policy.detect.clone(),
@@ -81,22 +88,38 @@ impl BrokerTracker {
     }
 
     pub fn note(&mut self, observation: &Observation) -> TrackerUpdate {
-        let (at, affected) = (observation.at, AffectedBrokers::from_fact(&observation.fact));
+        let (at, affected) = (
+            observation.at,
+            AffectedBrokers::from_fact(&observation.fact),
+        );
         let before = self.current_state(at, affected);
         let mut report_now = false;
         self.readings.note(observation);
         self.gray_failures.note(observation, &self.readings);
         match &observation.fact {
-            Fact::Ping { broker, sent_at, outcome, .. } => self.note_ping(at, *broker, *sent_at, *outcome),
-            Fact::Connection { broker, event, .. } => self.note_connection_event(at, *broker, *event),
-            Fact::NewConnection { broker, error } => self.connection(*broker, at).note_new_connection(*error),
-            Fact::Unavailable { broker: Some(broker), probe: ProbeKind::Connection | ProbeKind::Ping, error } => {
+            Fact::Ping {
+                broker,
+                sent_at,
+                outcome,
+                ..
+            } => self.note_ping(at, *broker, *sent_at, *outcome),
+            Fact::Connection { broker, event, .. } => {
+                self.note_connection_event(at, *broker, *event)
+            }
+            Fact::NewConnection { broker, error } => {
+                self.connection(*broker, at).note_new_connection(*error)
+            }
+            Fact::Unavailable {
+                broker: Some(broker),
+                probe: ProbeKind::Connection | ProbeKind::Ping,
+                error,
+            } => {
                 self.connection(*broker, at).probe_failed(at, *error);
             }
             Fact::Topology(_) => {
                 self.apply_topology(at);
-                // This metadata may show that a refused broker has shut down. It may be the last thing that a decision
-                // waits for.
+                // This metadata may show that a refused broker has shut down. It may be the last
+                // thing that a decision waits for.
                 report_now |= !self.traffic_checks.is_empty();
             }
             Fact::Quorum(reading) => self.metadata_lags.note(at, reading),
@@ -104,7 +127,8 @@ impl BrokerTracker {
                 for check in self.traffic_checks.values_mut() {
                     check.note(reading);
                 }
-                // A decision about an unreachable broker may wait only for a candidate's log end offset.
+                // A decision about an unreachable broker may wait only for a candidate's log end
+                // offset.
                 report_now |= !self.traffic_checks.is_empty();
             }
             Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
@@ -119,7 +143,10 @@ impl BrokerTracker {
             | Fact::Unavailable { .. } => {}
         }
         let update = self.apply_reachability(at, affected, &before, Vec::new());
-        TrackerUpdate { changed: update.changed || report_now, ..update }
+        TrackerUpdate {
+            changed: update.changed || report_now,
+            ..update
+        }
     }
 
     /// Must be called regularly, because silence causes no observation.
@@ -133,32 +160,54 @@ impl BrokerTracker {
         let mut probes = self.probe_client_traffic(now);
         let signs = self.connections.iter().map(|(broker, connection)| {
             let metadata_lag = self.metadata_lags.lag_of(*broker, now).state;
-            (*broker, BrokerSigns { answers_since: connection.steady_since(now), metadata_lag })
+            (
+                *broker,
+                BrokerSigns {
+                    answers_since: connection.steady_since(now),
+                    metadata_lag,
+                },
+            )
         });
         let gray = self.gray_failures.tick(now, signs, &self.readings);
         probes.extend(gray.probes);
         let update = self.apply_reachability(now, AffectedBrokers::All, &before, probes);
-        TrackerUpdate { changed: update.changed || gray.changed, ..update }
+        TrackerUpdate {
+            changed: update.changed || gray.changed,
+            ..update
+        }
     }
 
     /// Requests log end offsets, unless the broker lags. A lagging broker has no client traffic.
     fn probe_client_traffic(&mut self, now: Timestamp) -> Vec<ProbeRequest> {
         let mut due = Vec::new();
         for (broker, check) in &mut self.traffic_checks {
-            if !self.metadata_lags.lag_of(*broker, now).state.is_lagging() && check.start_probe_if_due(now) {
+            if !self.metadata_lags.lag_of(*broker, now).state.is_lagging()
+                && check.start_probe_if_due(now)
+            {
                 due.push((*broker, partitions_to_probe(check)));
             }
         }
         due.into_iter()
-            .map(|(broker, partitions)| ProbeRequest::Offsets { excluded: self.brokers_to_skip(broker), partitions })
+            .map(|(broker, partitions)| ProbeRequest::Offsets {
+                excluded: self.brokers_to_skip(broker),
+                partitions,
+            })
             .collect()
     }
 
-    fn note_ping(&mut self, at: Timestamp, broker: BrokerId, sent_at: Timestamp, outcome: PingOutcome) {
+    fn note_ping(
+        &mut self,
+        at: Timestamp,
+        broker: BrokerId,
+        sent_at: Timestamp,
+        outcome: PingOutcome,
+    ) {
         let local_health = self.local_health.score();
         let connection = connection_entry(&mut self.connections, broker, at);
         match outcome {
-            PingOutcome::Answered { .. } => connection.answered(at, Some(sent_at), local_health, &self.policy),
+            PingOutcome::Answered { .. } => {
+                connection.answered(at, Some(sent_at), local_health, &self.policy)
+            }
             PingOutcome::TimedOut { .. } => connection.unanswered(at, &self.policy),
         }
     }
@@ -182,26 +231,34 @@ impl BrokerTracker {
     }
 
     fn apply_topology(&mut self, at: Timestamp) {
-        let Some(CurrentTopology { topology, loads, .. }) = &self.readings.topology else { return };
+        let Some(CurrentTopology {
+            topology, loads, ..
+        }) = &self.readings.topology
+        else {
+            return;
+        };
         for broker in topology.brokers.keys() {
             let connection = connection_entry(&mut self.connections, *broker, at);
             let load = loads.get(broker).copied().unwrap_or_default();
             if load.partitions_led > 0 || load.shared_isrs > 0 {
                 connection.takes_part();
             }
-            self.metadata_lags.note_shared_isrs(*broker, load.shared_isrs);
+            self.metadata_lags
+                .note_shared_isrs(*broker, load.shared_isrs);
         }
-        // Forget brokers that are neither registered nor in any replica list, unless they still answer.
+        // Forget brokers that are neither registered nor in any replica list, unless they still
+        // answer.
         self.connections.retain(|broker, connection| {
-            topology.brokers.contains_key(broker) || connection.reachability() == Reachability::Reachable
+            topology.brokers.contains_key(broker)
+                || connection.reachability() == Reachability::Reachable
         });
         for (broker, check) in &mut self.traffic_checks {
             check.update_led(*broker, topology);
         }
     }
 
-    /// Starts and ends client traffic checks after the reachability of a broker has changed, and returns the probes
-    /// that are now needed.
+    /// Starts and ends client traffic checks after the reachability of a broker has changed, and
+    /// returns the probes that are now needed.
     fn apply_reachability(
         &mut self,
         at: Timestamp,
@@ -211,7 +268,10 @@ impl BrokerTracker {
     ) -> TrackerUpdate {
         if self.traffic_checks.is_empty() && self.is_unchanged(at, affected, before) {
             // The common case: nothing has changed.
-            return TrackerUpdate { changed: false, probes };
+            return TrackerUpdate {
+                changed: false,
+                probes,
+            };
         }
         let reachabilities: Vec<(BrokerId, Reachability)> = self
             .affected_connections(affected)
@@ -219,58 +279,93 @@ impl BrokerTracker {
             .collect();
         for (broker, reachability) in reachabilities {
             let previous = before.reachability_of(broker);
-            if reachability.is_unreachable() && !previous.is_some_and(Reachability::is_unreachable) {
+            if reachability.is_unreachable() && !previous.is_some_and(Reachability::is_unreachable)
+            {
                 probes.extend(self.start_traffic_check(broker, at));
-            } else if !reachability.is_unreachable() && self.traffic_checks.remove(&broker).is_some() {
+            } else if !reachability.is_unreachable()
+                && self.traffic_checks.remove(&broker).is_some()
+            {
                 self.metadata_lags.became_reachable(broker);
             } else if reachability == Reachability::Late && previous != Some(Reachability::Late) {
                 probes.push(ProbeRequest::Ping(broker));
             }
         }
-        TrackerUpdate { changed: !self.is_unchanged(at, affected, before), probes }
+        TrackerUpdate {
+            changed: !self.is_unchanged(at, affected, before),
+            probes,
+        }
     }
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
         let mut check = ClientTrafficCheck::new(broker, at, self.readings.topology());
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
-        let mut probes = vec![ProbeRequest::Quorum { excluded: excluded.clone() }];
+        let mut probes = vec![ProbeRequest::Quorum {
+            excluded: excluded.clone(),
+        }];
         if self.readings.lacks_log_ends(broker) {
-            // Some log end offsets are missing, for example those of a new topic. A plan waits for them only briefly.
+            // Some log end offsets are missing, for example those of a new topic. A plan waits for
+            // them only briefly.
             check.note_probe(at);
-            probes.push(ProbeRequest::Offsets { excluded: excluded.clone(), partitions: partitions_to_probe(&check) });
+            probes.push(ProbeRequest::Offsets {
+                excluded: excluded.clone(),
+                partitions: partitions_to_probe(&check),
+            });
         }
         self.traffic_checks.insert(broker, check);
-        // Only metadata that is requested from now on shows whether the broker has shut down or crashed.
-        probes.push(ProbeRequest::Topology { excluded, attempt: 0 });
+        // Only metadata that is requested from now on shows whether the broker has shut down or
+        // crashed.
+        probes.push(ProbeRequest::Topology {
+            excluded,
+            attempt: 0,
+        });
         probes
     }
 
     pub fn report(&self, now: Timestamp) -> Report {
         let observation = |(broker, connection): (&BrokerId, &BrokerConnection)| {
-            let (lag, traffic) = (self.metadata_lags.lag_of(*broker, now), self.client_traffic(*broker));
-            let seen = connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
+            let (lag, traffic) = (
+                self.metadata_lags.lag_of(*broker, now),
+                self.client_traffic(*broker),
+            );
+            let seen =
+                connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
             let gray_failure = self.gray_failures.of(*broker, now);
             let healthy_for = match (gray_failure, self.gray_failures.ago(*broker, now)) {
                 (Some(_), _) => None,
                 (None, Some(ago)) => seen.healthy_for.map(|healthy_for| healthy_for.min(ago)),
                 (None, None) => seen.healthy_for,
             };
-            (*broker, BrokerObservation { gray_failure, healthy_for, ..seen })
+            (
+                *broker,
+                BrokerObservation {
+                    gray_failure,
+                    healthy_for,
+                    ..seen
+                },
+            )
         };
         Report {
             local_health: self.local_health.score(),
-            reaches_controller: self.readings.controller_ok_ago(now).is_some_and(|ago| ago <= METADATA_LAG_AGE_MAX),
+            reaches_controller: self
+                .readings
+                .controller_ok_ago(now)
+                .is_some_and(|ago| ago <= METADATA_LAG_AGE_MAX),
             brokers: self.connections.iter().map(observation).collect(),
             no_vote_on: self.no_vote_on.clone(),
         }
     }
 
     fn client_traffic(&self, broker: BrokerId) -> ClientTraffic {
-        self.traffic_checks.get(&broker).map_or(ClientTraffic::Unknown, ClientTrafficCheck::progress)
+        self.traffic_checks
+            .get(&broker)
+            .map_or(ClientTraffic::Unknown, ClientTrafficCheck::progress)
     }
 
-    fn affected_connections(&self, affected: AffectedBrokers) -> impl Iterator<Item = (&BrokerId, &BrokerConnection)> {
+    fn affected_connections(
+        &self,
+        affected: AffectedBrokers,
+    ) -> impl Iterator<Item = (&BrokerId, &BrokerConnection)> {
         match affected {
             AffectedBrokers::NoBroker => self.connections.range(..).take(0),
             AffectedBrokers::One(broker) => self.connections.range(broker..=broker).take(1),
@@ -278,46 +373,71 @@ impl BrokerTracker {
         }
     }
 
-    fn change_keys(&self, now: Timestamp, affected: AffectedBrokers) -> impl Iterator<Item = ChangeKey> {
-        self.affected_connections(affected).map(move |(broker, connection)| {
-            let metadata_lag = self.metadata_lags.lag_of(*broker, now);
-            ChangeKey::new(*broker, connection.reachability(), metadata_lag, self.client_traffic(*broker))
-        })
+    fn change_keys(
+        &self,
+        now: Timestamp,
+        affected: AffectedBrokers,
+    ) -> impl Iterator<Item = ChangeKey> {
+        self.affected_connections(affected)
+            .map(move |(broker, connection)| {
+                let metadata_lag = self.metadata_lags.lag_of(*broker, now);
+                ChangeKey::new(
+                    *broker,
+                    connection.reachability(),
+                    metadata_lag,
+                    self.client_traffic(*broker),
+                )
+            })
     }
 
     fn current_state(&self, now: Timestamp, affected: AffectedBrokers) -> PreviousState {
         PreviousState::new(self.change_keys(now, affected), self.local_health.score())
     }
 
-    fn is_unchanged(&self, now: Timestamp, affected: AffectedBrokers, before: &PreviousState) -> bool {
-        self.local_health.score() == before.local_health && self.change_keys(now, affected).eq(before.change_keys())
+    fn is_unchanged(
+        &self,
+        now: Timestamp,
+        affected: AffectedBrokers,
+        before: &PreviousState,
+    ) -> bool {
+        self.local_health.score() == before.local_health
+            && self.change_keys(now, affected).eq(before.change_keys())
     }
 
     /// Returns the number of unreachable brokers and the number of all brokers.
     ///
-    /// Leaves out unreachable brokers that Kafka does not use either, or that have left the cluster. They do not suggest
-    /// that this node is at fault.
+    /// Leaves out unreachable brokers that Kafka does not use either, or that have left the
+    /// cluster. They do not suggest that this node is at fault.
     fn count_unreachable(&self) -> (usize, usize) {
         let out_of_service = |broker: &BrokerId| {
-            let registration = self.readings.topology().map(|topology| topology.brokers.get(broker));
-            registration.is_some_and(|known| known.is_none_or(|known| known.state.is_out_of_service()))
+            let registration = self
+                .readings
+                .topology()
+                .map(|topology| topology.brokers.get(broker));
+            registration
+                .is_some_and(|known| known.is_none_or(|known| known.state.is_out_of_service()))
         };
-        let (ignored, counted): (Vec<_>, Vec<_>) = self.unreachable_brokers().partition(out_of_service);
+        let (ignored, counted): (Vec<_>, Vec<_>) =
+            self.unreachable_brokers().partition(out_of_service);
         (counted.len(), self.connections.len() - ignored.len())
     }
 
-    /// Returns the brokers that are unreachable or lag in the metadata log. Their metadata may be old.
+    /// Returns the brokers that are unreachable or lag in the metadata log. Their metadata may be
+    /// old.
     pub fn unhealthy_brokers(&self, now: Timestamp) -> BTreeSet<BrokerId> {
-        let lagging = |broker: &BrokerId| self.metadata_lags.lag_of(*broker, now).state.is_lagging();
-        let unhealthy = self
-            .connections
-            .iter()
-            .filter(|(broker, connection)| connection.reachability().is_unreachable() || lagging(broker));
+        let lagging =
+            |broker: &BrokerId| self.metadata_lags.lag_of(*broker, now).state.is_lagging();
+        let unhealthy = self.connections.iter().filter(|(broker, connection)| {
+            connection.reachability().is_unreachable() || lagging(broker)
+        });
         unhealthy.map(|(broker, _)| *broker).collect()
     }
 
     pub fn unreachable_brokers(&self) -> impl Iterator<Item = BrokerId> {
-        let unreachable = self.connections.iter().filter(|(_, connection)| connection.reachability().is_unreachable());
+        let unreachable = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| connection.reachability().is_unreachable());
         unreachable.map(|(broker, _)| *broker)
     }
 
@@ -344,13 +464,19 @@ impl BrokerTracker {
 
     /// Returns whether the last irregularity of a broker was a long pause, and not a failure.
     pub fn was_late(&self, broker: BrokerId) -> bool {
-        self.connections.get(&broker).is_some_and(BrokerConnection::was_late)
+        self.connections
+            .get(&broker)
+            .is_some_and(BrokerConnection::was_late)
     }
 }
 
 /// Returns the partitions to request. An empty set means all.
 fn partitions_to_probe(check: &ClientTrafficCheck) -> BTreeSet<PartitionId> {
-    if check.led_partitions().len() <= PROBE_PARTITIONS_MAX { check.led_partitions().clone() } else { BTreeSet::new() }
+    if check.led_partitions().len() <= PROBE_PARTITIONS_MAX {
+        check.led_partitions().clone()
+    } else {
+        BTreeSet::new()
+    }
 }
 
 fn connection_entry(
@@ -358,5 +484,7 @@ fn connection_entry(
     broker: BrokerId,
     at: Timestamp,
 ) -> &mut BrokerConnection {
-    connections.entry(broker).or_insert_with(|| BrokerConnection::new(at))
+    connections
+        .entry(broker)
+        .or_insert_with(|| BrokerConnection::new(at))
 }

@@ -1,7 +1,8 @@
 //! Each node's vote on a broker, and the result of all votes.
 //!
-//! Only fresh reports count. A node contradicts a failure only if it got an answer to a request that it sent after the
-//! failure began. A majority is more than half of all nodes, and at least two.
+//! Only fresh reports count. A node contradicts a failure only if it got an answer to a request
+//! that it sent after the failure began. A majority is more than half of all nodes, and at least
+//! two.
 
 use std::time::Duration;
 
@@ -42,8 +43,8 @@ impl VoteCount {
         self.is_unreachable_for_majority() && self.contradicting == 0
     }
 
-    /// Returns `true` if more than half of the nodes that cannot reach the broker were refused. In a tie, the broker
-    /// counts as silent, which is the weaker evidence.
+    /// Returns `true` if more than half of the nodes that cannot reach the broker were refused. In
+    /// a tie, the broker counts as silent, which is the weaker evidence.
     pub(super) fn mostly_refused(&self) -> bool {
         self.unreachable < 2 * self.refused
     }
@@ -72,15 +73,24 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
     };
     for (_, vote) in votes_on(broker, unreachable_for, snapshot, policy) {
         votes.unreachable += usize::from(vote.ballot == Ballot::Unreachable);
-        votes.refused +=
-            usize::from(vote.ballot == Ballot::Unreachable && vote.reachability == Some(Reachability::Refused));
+        votes.refused += usize::from(
+            vote.ballot == Ballot::Unreachable && vote.reachability == Some(Reachability::Refused),
+        );
         votes.contradicting += usize::from(vote.ballot == Ballot::Reachable);
-        let counts = !matches!(vote.ballot, Ballot::Abstained | Ballot::NoVote | Ballot::NoReport);
-        votes.reachable += usize::from(counts && vote.reachability == Some(Reachability::Reachable));
-        let answers = matches!(vote.reachability, Some(Reachability::Reachable | Reachability::Recovering));
+        let counts = !matches!(
+            vote.ballot,
+            Ballot::Abstained | Ballot::NoVote | Ballot::NoReport
+        );
+        votes.reachable +=
+            usize::from(counts && vote.reachability == Some(Reachability::Reachable));
+        let answers = matches!(
+            vote.reachability,
+            Some(Reachability::Reachable | Reachability::Recovering)
+        );
         votes.answered += usize::from(counts && answers);
-        votes.unavailable +=
-            usize::from(matches!(vote.ballot, Ballot::Unavailable(error) if error != ProbeError::NotTried));
+        votes.unavailable += usize::from(
+            matches!(vote.ballot, Ballot::Unavailable(error) if error != ProbeError::NotTried),
+        );
         votes.abstaining += usize::from(vote.ballot == Ballot::Abstained);
     }
     votes
@@ -90,7 +100,10 @@ fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Du
     let unreachable = snapshot.voters.iter().filter_map(|node| {
         let received = snapshot.reports.get(node)?;
         let observation = counted_observation(broker, received, &policy.limits).ok()?;
-        observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(received.age))
+        observation
+            .reachability
+            .is_unreachable()
+            .then(|| observation.unchanged_for.saturating_add(received.age))
     });
     unreachable.max().unwrap_or_default()
 }
@@ -101,8 +114,13 @@ pub(super) fn votes_on(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> impl Iterator<Item = (NodeId, Vote)> {
-    let without_observation =
-        |ballot, age| Vote { ballot, age, reachability: None, unchanged_for: Duration::ZERO, gray_failure: None };
+    let without_observation = |ballot, age| Vote {
+        ballot,
+        age,
+        reachability: None,
+        unchanged_for: Duration::ZERO,
+        gray_failure: None,
+    };
     let vote = move |node: &NodeId| {
         let Some(received) = snapshot.reports.get(node) else {
             return without_observation(Ballot::NoReport, Duration::ZERO);
@@ -134,20 +152,29 @@ fn counted_observation<'a>(
     } else if received.report.no_vote_on.contains(&broker) {
         Err(Ballot::NoVote)
     } else {
-        received.report.brokers.get(&broker).ok_or(Ballot::Unavailable(ProbeError::NotTried))
+        received
+            .report
+            .brokers
+            .get(&broker)
+            .ok_or(Ballot::Unavailable(ProbeError::NotTried))
     }
 }
 
 fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Duration) -> Ballot {
-    let sent_after_failure =
-        observation.last_success_sent_ago.is_some_and(|ago| ago.saturating_add(age) < unreachable_for);
+    let sent_after_failure = observation
+        .last_success_sent_ago
+        .is_some_and(|ago| ago.saturating_add(age) < unreachable_for);
     match observation.reachability {
         Reachability::Refused | Reachability::TimedOut => Ballot::Unreachable,
         Reachability::Unknown(error) => Ballot::Unavailable(error),
-        Reachability::Reachable | Reachability::Late | Reachability::Recovering if sent_after_failure => {
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            if sent_after_failure =>
+        {
             Ballot::Reachable
         }
-        Reachability::Reachable | Reachability::Late | Reachability::Recovering => Ballot::Undecided,
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering => {
+            Ballot::Undecided
+        }
     }
 }
 
@@ -157,22 +184,31 @@ pub(super) fn broker_observations<'a>(
     snapshot: &'a Snapshot,
     policy: &'a Policy,
 ) -> impl Iterator<Item = &'a BrokerObservation> {
-    let own = snapshot.voters.iter().filter(|node| **node == snapshot.taken_by);
-    let others = snapshot.voters.iter().filter(|node| **node != snapshot.taken_by);
-    own.chain(others)
-        .filter_map(move |node| counted_observation(broker, snapshot.reports.get(node)?, &policy.limits).ok())
+    let own = snapshot
+        .voters
+        .iter()
+        .filter(|node| **node == snapshot.taken_by);
+    let others = snapshot
+        .voters
+        .iter()
+        .filter(|node| **node != snapshot.taken_by);
+    own.chain(others).filter_map(move |node| {
+        counted_observation(broker, snapshot.reports.get(node)?, &policy.limits).ok()
+    })
 }
 
-/// Returns whether a broker follows the metadata log, as seen by the node that has counted the most records.
+/// Returns whether a broker follows the metadata log, as seen by the node that has counted the most
+/// records.
 ///
-/// While some nodes see the broker as unreachable, only their counts matter, because they start when the failure
-/// begins.
+/// While some nodes see the broker as unreachable, only their counts matter, because they start
+/// when the failure begins.
 pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> CatchUpResult {
-    let any_unreachable =
-        broker_observations(broker, snapshot, policy).any(|observation| observation.reachability.is_unreachable());
+    let any_unreachable = broker_observations(broker, snapshot, policy)
+        .any(|observation| observation.reachability.is_unreachable());
     let relevant = || {
-        broker_observations(broker, snapshot, policy)
-            .filter(move |observation| !any_unreachable || observation.reachability.is_unreachable())
+        broker_observations(broker, snapshot, policy).filter(move |observation| {
+            !any_unreachable || observation.reachability.is_unreachable()
+        })
     };
     let known = |metadata_lag: &MetadataLag| metadata_lag.state != MetadataLagState::Unknown;
     let mut best = MetadataLag::default();
@@ -186,7 +222,8 @@ pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
     CatchUpResult {
         state: best.state,
         records_since_unreachable: best.records_since_unreachable,
-        lagged_since_unreachable: relevant().any(|observation| observation.metadata_lag.lagged_since_unreachable),
+        lagged_since_unreachable: relevant()
+            .any(|observation| observation.metadata_lag.lagged_since_unreachable),
         // Records from before the failure say nothing about the broker now.
         caught_up_records: best.caught_up_records.min(best.records_since_unreachable),
     }
@@ -200,74 +237,113 @@ pub(super) fn is_lagging(broker: BrokerId, snapshot: &Snapshot, policy: &Policy)
     votes_needed(snapshot) <= lagging || catch_up(broker, snapshot, policy).state.is_lagging()
 }
 
-/// Returns `true` if the broker has fetched a metadata record since a majority saw it as unreachable.
+/// Returns `true` if the broker has fetched a metadata record since a majority saw it as
+/// unreachable.
 ///
-/// A single node may have seen it as unreachable for much longer, while the broker still worked. If no node counts
-/// records, the count in `catch_up` decides.
+/// A single node may have seen it as unreachable for much longer, while the broker still worked. If
+/// no node counts records, the count in `catch_up` decides.
 pub(super) fn caught_up_since_failure(
     catch_up: &CatchUpResult,
     broker: BrokerId,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> bool {
-    let unreachable =
-        broker_observations(broker, snapshot, policy).filter(|observation| observation.reachability.is_unreachable());
-    let lags =
-        unreachable.map(|own| own.metadata_lag).filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown);
-    let mut records: Vec<u32> = lags.map(|metadata_lag| metadata_lag.records_since_unreachable).collect();
+    let unreachable = broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.reachability.is_unreachable());
+    let lags = unreachable
+        .map(|own| own.metadata_lag)
+        .filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown);
+    let mut records: Vec<u32> = lags
+        .map(|metadata_lag| metadata_lag.records_since_unreachable)
+        .collect();
     records.sort_unstable_by(|a, b| b.cmp(a));
     let last_needed = votes_needed(snapshot).minus(1);
-    let since = records.get(last_needed).or(records.last()).copied().unwrap_or(catch_up.records_since_unreachable);
+    let since = records
+        .get(last_needed)
+        .or(records.last())
+        .copied()
+        .unwrap_or(catch_up.records_since_unreachable);
     catch_up.state == MetadataLagState::CaughtUp && 0 < since
 }
 
-/// Returns the gray failure that a majority sees, and for how long that majority has seen its signs.
-pub(super) fn gray_failure(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<(FindingKind, Duration)> {
+/// Returns the gray failure that a majority sees, and for how long that majority has seen its
+/// signs.
+pub(super) fn gray_failure(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<(FindingKind, Duration)> {
     let seen = || broker_observations(broker, snapshot, policy).filter_map(|own| own.gray_failure);
     seen().find_map(|one| {
-        let times = seen().filter(|other| other.kind == one.kind).map(|other| other.lasts);
+        let times = seen()
+            .filter(|other| other.kind == one.kind)
+            .map(|other| other.lasts);
         Some((one.kind, reached_by_majority(times, snapshot)?))
     })
 }
 
 /// Returns how many long pauses of the broker a majority has seen recently.
 pub(super) fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
-    reached_by_majority(broker_observations(broker, snapshot, policy).map(|own| own.long_pauses), snapshot).unwrap_or(0)
+    reached_by_majority(
+        broker_observations(broker, snapshot, policy).map(|own| own.long_pauses),
+        snapshot,
+    )
+    .unwrap_or(0)
 }
 
 /// Returns whether the broker has been in no ISR since it returned, according to a majority.
 pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes_needed(snapshot) <= broker_observations(broker, snapshot, policy).filter(|own| own.is_catching_up).count()
+    votes_needed(snapshot)
+        <= broker_observations(broker, snapshot, policy)
+            .filter(|own| own.is_catching_up)
+            .count()
 }
 
 /// Returns how long the broker's answers take, if a majority finds them slow.
 pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
-    reached_by_majority(broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers), snapshot)
+    reached_by_majority(
+        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers),
+        snapshot,
+    )
 }
 
 /// Returns the highest value that a majority has seen or exceeded.
-fn reached_by_majority<T: Ord + Copy>(values: impl Iterator<Item = T>, snapshot: &Snapshot) -> Option<T> {
+fn reached_by_majority<T: Ord + Copy>(
+    values: impl Iterator<Item = T>,
+    snapshot: &Snapshot,
+) -> Option<T> {
     let mut seen: Vec<T> = values.collect();
     seen.sort_unstable_by(|a, b| b.cmp(a));
     seen.get(votes_needed(snapshot).minus(1)).copied()
 }
 
 /// Returns why new connections to the broker fail, if a majority cannot open one.
-pub(super) fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<ProbeError> {
-    let errors = || broker_observations(broker, snapshot, policy).filter_map(|own| own.new_connection_error);
-    errors().max().filter(|_| votes_needed(snapshot) <= errors().count())
+pub(super) fn new_connection_error(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<ProbeError> {
+    let errors =
+        || broker_observations(broker, snapshot, policy).filter_map(|own| own.new_connection_error);
+    errors()
+        .max()
+        .filter(|_| votes_needed(snapshot) <= errors().count())
 }
 
 /// Returns whether clients still write to the broker. If any node sees growth, they do.
-pub(super) fn client_traffic(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> ClientTraffic {
+pub(super) fn client_traffic(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> ClientTraffic {
     broker_observations(broker, snapshot, policy)
         .map(|observation| observation.client_traffic)
         .max()
         .unwrap_or_default()
 }
 
-/// Counts the brokers that a majority reports as unreachable, even if another node contradicts. Leaves out brokers in
-/// maintenance.
+/// Counts the brokers that a majority reports as unreachable, even if another node contradicts.
+/// Leaves out brokers in maintenance.
 pub(super) fn unreachable_brokers(snapshot: &Snapshot, policy: &Policy) -> u32 {
     let unreachable = snapshot
         .topology

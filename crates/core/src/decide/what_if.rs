@@ -1,7 +1,9 @@
-//! `tanist whatif`: lets brokers fail in a snapshot of the cluster, and runs the real detection, planning and guard on it.
+//! `tanist whatif`: lets brokers fail in a snapshot of the cluster, and runs the real detection,
+//! planning and guard on it.
 //!
-//! Only the nodes' observations of the failed brokers are invented. Everything else is as the nodes see it now, so a pause, a
-//! missing node or a lagging replica has the effect that it would have in a real failure.
+//! Only the nodes' observations of the failed brokers are invented. Everything else is as the nodes
+//! see it now, so a pause, a missing node or a lagging replica has the effect that it would have in
+//! a real failure.
 
 mod cluster_snapshot;
 mod failovers;
@@ -18,8 +20,8 @@ use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
 use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::operator::dry_run::{
-    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision, LeaderLoad,
-    NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision,
+    LeaderLoad, NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
 };
 use tanist_model::operator::impact::Availability;
 use tanist_model::operator::risk::{FailureTarget, TopicCounts};
@@ -29,18 +31,30 @@ use tanist_model::similar::meant_rack;
 use tanist_model::snapshot::{BrokerLoad, MissingData};
 use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
 
-/// An answer lists this many groups of partitions with their new leaders. That is enough for any one broker.
+/// An answer lists this many groups of partitions with their new leaders. That is enough for any
+/// one broker.
 const LEADER_GROUPS_MAX: usize = 2_000;
 
 /// Answers a question about one failure, or about all single failures.
 ///
-/// The latter takes seconds in a large cluster. `progress` learns how many of them are done, and how many there are.
-pub fn answer(cluster: &ClusterSnapshot, question: &WhatIf, progress: impl FnMut(usize, usize)) -> OperatorResponse {
+/// The latter takes seconds in a large cluster. `progress` learns how many of them are done, and
+/// how many there are.
+pub fn answer(
+    cluster: &ClusterSnapshot,
+    question: &WhatIf,
+    progress: impl FnMut(usize, usize),
+) -> OperatorResponse {
     let dry_run = DryRun::new(cluster);
     if question.failed.is_empty() {
-        return OperatorResponse::SingleFailures(Box::new(dry_run.single_failures(question.fault, progress)));
+        return OperatorResponse::SingleFailures(Box::new(
+            dry_run.single_failures(question.fault, progress),
+        ));
     }
-    dry_run.what_if(question).map_or_else(OperatorResponse::NotFound, |view| OperatorResponse::WhatIf(Box::new(view)))
+    dry_run
+        .what_if(question)
+        .map_or_else(OperatorResponse::NotFound, |view| {
+            OperatorResponse::WhatIf(Box::new(view))
+        })
 }
 
 /// A snapshot, with what all forecasts for it share.
@@ -68,31 +82,77 @@ struct Aftermath {
 
 impl<'a> DryRun<'a> {
     fn new(cluster: &'a ClusterSnapshot) -> Self {
-        let (topology, missing) = (cluster.snapshot.topology.as_ref(), &cluster.snapshot.missing);
-        let has_stopped = |row: &PartitionWithTopic<'_>| !cluster.failures.outlook(topology, *row).now.accepts_writes();
-        let stopped: Vec<PartitionId> =
-            topology.partitions_with_topics().filter(has_stopped).map(|(id, ..)| *id).collect();
-        let needed = [(MissingData::Topology, UnknownFact::Metadata), (MissingData::MinIsr, UnknownFact::MinIsr)];
+        let (topology, missing) = (
+            cluster.snapshot.topology.as_ref(),
+            &cluster.snapshot.missing,
+        );
+        let has_stopped = |row: &PartitionWithTopic<'_>| {
+            !cluster
+                .failures
+                .outlook(topology, *row)
+                .now
+                .accepts_writes()
+        };
+        let stopped: Vec<PartitionId> = topology
+            .partitions_with_topics()
+            .filter(has_stopped)
+            .map(|(id, ..)| *id)
+            .collect();
+        let needed = [
+            (MissingData::Topology, UnknownFact::Metadata),
+            (MissingData::MinIsr, UnknownFact::MinIsr),
+        ];
         let basis = ForecastBasis {
             wall_ms: cluster.wall_ms,
             mode: cluster.policy.mode,
             stopped: topic_counts(topology, &stopped),
-            unknown: needed.into_iter().filter(|(data, _)| missing.contains(data)).map(|(_, fact)| fact).collect(),
+            unknown: needed
+                .into_iter()
+                .filter(|(data, _)| missing.contains(data))
+                .map(|(_, fact)| fact)
+                .collect(),
         };
-        Self { cluster, topology, hosted: topology.partitions_by_broker(&BTreeSet::new()), basis }
+        Self {
+            cluster,
+            topology,
+            hosted: topology.partitions_by_broker(&BTreeSet::new()),
+            basis,
+        }
     }
 
-    fn single_failures(&self, fault: BrokerFailure, mut progress: impl FnMut(usize, usize)) -> SingleFailuresView {
-        let racks: BTreeSet<_> = racks(self.topology).into_values().map(FailureTarget::Rack).collect();
-        let working = self.topology.brokers.keys().copied().filter(|broker| !self.is_down(*broker));
+    fn single_failures(
+        &self,
+        fault: BrokerFailure,
+        mut progress: impl FnMut(usize, usize),
+    ) -> SingleFailuresView {
+        let racks: BTreeSet<_> = racks(self.topology)
+            .into_values()
+            .map(FailureTarget::Rack)
+            .collect();
+        let working = self
+            .topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| !self.is_down(*broker));
         // If all brokers are in one rack, nothing is left without it.
-        let targets: Vec<_> =
-            working.map(FailureTarget::Broker).chain(if 1 < racks.len() { racks } else { BTreeSet::new() }).collect();
+        let targets: Vec<_> = working
+            .map(FailureTarget::Broker)
+            .chain(if 1 < racks.len() {
+                racks
+            } else {
+                BTreeSet::new()
+            })
+            .collect();
         let total = |topics: &TopicCounts| topics.values().copied().fold(0, u32::saturating_add);
         let mut failures = Vec::new();
         for (done, target) in targets.iter().enumerate() {
             progress(done, targets.len());
-            let question = WhatIf { failed: [target.clone()].into(), fault, ..WhatIf::default() };
+            let question = WhatIf {
+                failed: [target.clone()].into(),
+                fault,
+                ..WhatIf::default()
+            };
             failures.extend(self.what_if(&question).ok().map(|view| SingleFailure {
                 failed: target.clone(),
                 offline: total(&view.expected().offline),
@@ -103,23 +163,48 @@ impl<'a> DryRun<'a> {
             }));
         }
         failures.sort_by_key(|failure| {
-            let holds_back = !failure.reaction.as_ref().is_none_or(ActionSummary::has_plan_to_run);
-            Reverse((failure.offline, failure.under_min_isr, holds_back, failure.leaders))
+            let holds_back = !failure
+                .reaction
+                .as_ref()
+                .is_none_or(ActionSummary::has_plan_to_run);
+            Reverse((
+                failure.offline,
+                failure.under_min_isr,
+                holds_back,
+                failure.leaders,
+            ))
         });
-        SingleFailuresView { fault, basis: self.basis.clone(), failures }
+        SingleFailuresView {
+            fault,
+            basis: self.basis.clone(),
+            failures,
+        }
     }
 
     fn what_if(&self, question: &WhatIf) -> Result<WhatIfView, NotFound> {
-        let failed: BTreeSet<FailureTarget> = question.failed.iter().map(|target| self.meant(target)).collect();
+        let failed: BTreeSet<FailureTarget> = question
+            .failed
+            .iter()
+            .map(|target| self.meant(target))
+            .collect();
         let brokers = brokers_of(&failed, self.topology)?;
         let controllers = self.controllers_after(question.fault, &failed, &brokers);
-        let failure = Failure { fault: question.fault, brokers, controllers };
+        let failure = Failure {
+            fault: question.fault,
+            brokers,
+            controllers,
+        };
 
         let failovers = Failovers::decide(self, &failure, question);
-        let affected: BTreeSet<&PartitionId> = failure.brokers.iter().flat_map(|broker| self.hosted(*broker)).collect();
+        let affected: BTreeSet<&PartitionId> = failure
+            .brokers
+            .iter()
+            .flat_map(|broker| self.hosted(*broker))
+            .collect();
         let kafka_alone = self.aftermath(&failure, &affected, &BTreeMap::new());
         let with_tanist = self.aftermath(&failure, &affected, &failovers.changed);
-        let topic_name = |id: &&PartitionId| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone()));
+        let topic_name =
+            |id: &&PartitionId| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone()));
         let mut of_each_topic: Vec<&PartitionId> = affected.iter().copied().collect();
         of_each_topic.dedup_by_key(|id| id.topic);
         Ok(WhatIfView {
@@ -141,9 +226,15 @@ impl<'a> DryRun<'a> {
 
     /// Accepts "b" for the rack "eu-west-1b".
     fn meant(&self, target: &FailureTarget) -> FailureTarget {
-        let racks = self.topology.brokers.values().filter_map(|broker| broker.rack.as_ref());
+        let racks = self
+            .topology
+            .brokers
+            .values()
+            .filter_map(|broker| broker.rack.as_ref());
         match target {
-            FailureTarget::Rack(rack) => FailureTarget::Rack(meant_rack(&rack.0, racks).unwrap_or(rack).clone()),
+            FailureTarget::Rack(rack) => {
+                FailureTarget::Rack(meant_rack(&rack.0, racks).unwrap_or(rack).clone())
+            }
             FailureTarget::Broker(_) => target.clone(),
         }
     }
@@ -164,32 +255,58 @@ impl<'a> DryRun<'a> {
         failed: &BTreeSet<FailureTarget>,
         brokers: &BTreeSet<BrokerId>,
     ) -> ControllersAfter {
-        let ClusterSnapshot { controllers, silent_controllers, .. } = self.cluster;
+        let ClusterSnapshot {
+            controllers,
+            silent_controllers,
+            ..
+        } = self.cluster;
         let fails = |id: &ControllerId| brokers.contains(&BrokerId(id.0));
-        let left = controllers.difference(silent_controllers).filter(|id| !fails(id)).count();
-        let are_brokers = controllers.iter().any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
+        let left = controllers
+            .difference(silent_controllers)
+            .filter(|id| !fails(id))
+            .count();
+        let are_brokers = controllers
+            .iter()
+            .any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
         match fault.stops_process() {
-            true if controllers.iter().any(fails) && left <= controllers.len() / 2 => ControllersAfter::LoseMajority,
-            true if self.cluster.snapshot.controller.as_ref().is_some_and(fails) => ControllersAfter::ElectAnother,
-            true if !are_brokers && failed.iter().any(|target| matches!(target, FailureTarget::Rack(_))) => {
+            true if controllers.iter().any(fails) && left <= controllers.len() / 2 => {
+                ControllersAfter::LoseMajority
+            }
+            true if self.cluster.snapshot.controller.as_ref().is_some_and(fails) => {
+                ControllersAfter::ElectAnother
+            }
+            true if !are_brokers
+                && failed
+                    .iter()
+                    .any(|target| matches!(target, FailureTarget::Rack(_))) =>
+            {
                 ControllersAfter::RacksUnknown
             }
             true | false => ControllersAfter::KeepMajority,
         }
     }
 
-    /// `changed` are the partitions as Tanist's plans leave them. Kafka does the rest, if it notices the failure.
+    /// `changed` are the partitions as Tanist's plans leave them. Kafka does the rest, if it
+    /// notices the failure.
     fn aftermath(
         &self,
         failure: &Failure,
         affected: &BTreeSet<&PartitionId>,
         changed: &BTreeMap<PartitionId, Partition>,
     ) -> Aftermath {
-        let mut aftermath = Aftermath { forecast: Forecast::default(), leaders: BTreeMap::new() };
+        let mut aftermath = Aftermath {
+            forecast: Forecast::default(),
+            leaders: BTreeMap::new(),
+        };
         for id in affected.iter().copied() {
-            let Some(partition) = self.topology.partitions.get(id) else { continue };
+            let Some(partition) = self.topology.partitions.get(id) else {
+                continue;
+            };
             let leader = self.leader_after(failure, changed.get(id).unwrap_or(partition));
-            if partition.leader.is_some_and(|now| failure.brokers.contains(&now)) {
+            if partition
+                .leader
+                .is_some_and(|now| failure.brokers.contains(&now))
+            {
                 aftermath.leaders.insert(*id, leader);
             }
             let row = (id, partition, self.topology.topics.get(&id.topic));
@@ -200,24 +317,34 @@ impl<'a> DryRun<'a> {
         aftermath
     }
 
-    /// Kafka elects the first replica in the list that is in the ISR, or else in the ELR (`PartitionChangeBuilder`).
+    /// Kafka elects the first replica in the list that is in the ISR, or else in the ELR
+    /// (`PartitionChangeBuilder`).
     fn leader_after(&self, failure: &Failure, partition: &Partition) -> Option<BrokerId> {
         let leader = partition.leader?;
         if !failure.brokers.contains(&leader) || !failure.fault.stops_process() {
             return Some(leader);
         }
-        let working =
-            || partition.replicas.iter().filter(|broker| !failure.brokers.contains(broker) && !self.is_down(**broker));
-        let first_of = |members: &BTreeSet<BrokerId>| working().find(|broker| members.contains(broker)).copied();
+        let working = || {
+            partition
+                .replicas
+                .iter()
+                .filter(|broker| !failure.brokers.contains(broker) && !self.is_down(**broker))
+        };
+        let first_of = |members: &BTreeSet<BrokerId>| {
+            working().find(|broker| members.contains(broker)).copied()
+        };
         match failure.controllers {
             ControllersAfter::LoseMajority => None,
-            ControllersAfter::KeepMajority | ControllersAfter::ElectAnother | ControllersAfter::RacksUnknown => {
+            ControllersAfter::KeepMajority
+            | ControllersAfter::ElectAnother
+            | ControllersAfter::RacksUnknown => {
                 first_of(&partition.isr).or_else(|| first_of(&partition.elr))
             }
         }
     }
 
-    /// Returns what a failure means for a partition that this broker leads in the end. `None` if it means nothing.
+    /// Returns what a failure means for a partition that this broker leads in the end. `None` if it
+    /// means nothing.
     fn consequence(
         &self,
         failure: &Failure,
@@ -237,23 +364,47 @@ impl<'a> DryRun<'a> {
             (BrokerFailure::ClientsCutOff, true) => Availability::LeaderUnreachable,
             (BrokerFailure::DiskStalled, true) => Availability::RefusesWrites,
             // Kafka shrinks the ISR to the leader.
-            (BrokerFailure::FollowersCutOff, true) if Some(1) < partition.min_isr(topic) => Availability::RefusesWrites,
+            (BrokerFailure::FollowersCutOff, true) if Some(1) < partition.min_isr(topic) => {
+                Availability::RefusesWrites
+            }
             (BrokerFailure::ClientsCutOff | BrokerFailure::FollowersCutOff, _) => return None,
             (BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::DiskStalled, _) => {
-                return Some(self.cluster.failures.consequence(self.topology, row, present, fails));
+                return Some(
+                    self.cluster
+                        .failures
+                        .consequence(self.topology, row, present, fails),
+                );
             }
         };
         (then < present.settled).then_some(Consequence::Worse(then))
     }
 
-    /// The guard allows an isolation without an approval only for a single broker that no partition and no controller needs.
-    fn isolates_after(&self, failure: &Failure, failovers: &Failovers, with_tanist: &Aftermath) -> Option<Duration> {
+    /// The guard allows an isolation without an approval only for a single broker that no partition
+    /// and no controller needs.
+    fn isolates_after(
+        &self,
+        failure: &Failure,
+        failovers: &Failovers,
+        with_tanist: &Aftermath,
+    ) -> Option<Duration> {
         let limits = self.cluster.snapshot.constraints.isolation.as_ref()?;
-        let [ForecastDecision { broker, conclusion, .. }] = failovers.decisions.as_slice() else { return None };
-        let isolates = matches!(failure.fault, BrokerFailure::Hang | BrokerFailure::DiskStalled)
-            && conclusion.reaction == ActionSummary::Acts
+        let [
+            ForecastDecision {
+                broker, conclusion, ..
+            },
+        ] = failovers.decisions.as_slice()
+        else {
+            return None;
+        };
+        let isolates = matches!(
+            failure.fault,
+            BrokerFailure::Hang | BrokerFailure::DiskStalled
+        ) && conclusion.reaction == ActionSummary::Acts
             && limits.dispensable.contains(broker)
-            && with_tanist.leaders.values().all(|leader| leader.is_some_and(|leader| leader != *broker))
+            && with_tanist
+                .leaders
+                .values()
+                .all(|leader| leader.is_some_and(|leader| leader != *broker))
             && !self.hosted.keys().any(|other| self.is_down(*other));
         isolates.then_some(limits.after)
     }
@@ -265,46 +416,97 @@ impl<'a> DryRun<'a> {
         kafka_alone: &Aftermath,
         with_tanist: &Aftermath,
     ) -> Option<Outlook> {
-        let ClusterSnapshot { snapshot, policy, session_timeout, .. } = self.cluster;
-        let loads = || failovers.decisions.iter().filter_map(|decision| snapshot.loads.get(&decision.broker));
-        let waits =
-            loads().any(|load| 0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying());
-        let reactions = || failovers.decisions.iter().map(|decision| &decision.conclusion.reaction);
-        let is_held = |reaction: &ActionSummary| matches!(reaction, ActionSummary::DoesNotAct(Inaction::Held(_)));
+        let ClusterSnapshot {
+            snapshot,
+            policy,
+            session_timeout,
+            ..
+        } = self.cluster;
+        let loads = || {
+            failovers
+                .decisions
+                .iter()
+                .filter_map(|decision| snapshot.loads.get(&decision.broker))
+        };
+        let waits = loads().any(|load| {
+            0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying()
+        });
+        let reactions = || {
+            failovers
+                .decisions
+                .iter()
+                .map(|decision| &decision.conclusion.reaction)
+        };
+        let is_held = |reaction: &ActionSummary| {
+            matches!(reaction, ActionSummary::DoesNotAct(Inaction::Held(_)))
+        };
         // The time is that of the slowest partition that works in the end.
-        let stopped: BTreeSet<_> =
-            with_tanist.forecast.offline.iter().chain(&with_tanist.forecast.under_min_isr).collect();
-        let left_in_isr = failovers.decisions.iter().flat_map(|decision| &decision.left_in_isr);
-        let waits_for_kafka = left_in_isr.flat_map(|left| left.partitions.iter()).any(|id| !stopped.contains(&id));
+        let stopped: BTreeSet<_> = with_tanist
+            .forecast
+            .offline
+            .iter()
+            .chain(&with_tanist.forecast.under_min_isr)
+            .collect();
+        let left_in_isr = failovers
+            .decisions
+            .iter()
+            .flat_map(|decision| &decision.left_in_isr);
+        let waits_for_kafka = left_in_isr
+            .flat_map(|left| left.partitions.iter())
+            .any(|id| !stopped.contains(&id));
         let factors = OutageFactors {
             partitions: loads().map(|load| u64::from(load.replicas)).sum(),
             session_timeout: *session_timeout,
-            moves_leadership: reactions().any(ActionSummary::has_plan_to_run) && !reactions().any(is_held),
+            moves_leadership: reactions().any(ActionSummary::has_plan_to_run)
+                && !reactions().any(is_held),
             has_fast_failover: failovers.has_fast_failover && !waits_for_kafka,
-            smaller_isr_helps: kafka_alone.forecast.offline.is_empty() && kafka_alone.forecast.under_min_isr.is_empty(),
+            smaller_isr_helps: kafka_alone.forecast.offline.is_empty()
+                && kafka_alone.forecast.under_min_isr.is_empty(),
             timeout: policy.detect.timeout,
             isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };
-        (waits && failure.controllers != ControllersAfter::LoseMajority).then(|| factors.outlook(failure.fault))
+        (waits && failure.controllers != ControllersAfter::LoseMajority)
+            .then(|| factors.outlook(failure.fault))
     }
 
-    fn new_leaders(&self, kafka_alone: &Aftermath, with_tanist: &Aftermath, failovers: &Failovers) -> Vec<NewLeaders> {
+    fn new_leaders(
+        &self,
+        kafka_alone: &Aftermath,
+        with_tanist: &Aftermath,
+        failovers: &Failovers,
+    ) -> Vec<NewLeaders> {
         let mut groups: BTreeMap<_, Vec<PartitionId>> = BTreeMap::new();
-        for ((id, kafka_alone), with_tanist) in kafka_alone.leaders.iter().zip(with_tanist.leaders.values()) {
-            let Some(now) = self.topology.partitions.get(id).and_then(|partition| partition.leader) else { continue };
-            groups.entry((now, *kafka_alone, *with_tanist, failovers.scores.get(id))).or_default().push(*id);
+        for ((id, kafka_alone), with_tanist) in
+            kafka_alone.leaders.iter().zip(with_tanist.leaders.values())
+        {
+            let Some(now) = self
+                .topology
+                .partitions
+                .get(id)
+                .and_then(|partition| partition.leader)
+            else {
+                continue;
+            };
+            groups
+                .entry((now, *kafka_alone, *with_tanist, failovers.scores.get(id)))
+                .or_default()
+                .push(*id);
         }
         let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by_key(|(_, partitions)| (Reverse(partitions.len()), partitions.first().copied()));
+        groups.sort_by_key(|(_, partitions)| {
+            (Reverse(partitions.len()), partitions.first().copied())
+        });
         let listed = groups.into_iter().take(LEADER_GROUPS_MAX);
         listed
-            .map(|((now, kafka_alone, with_tanist, scores), partitions)| NewLeaders {
-                partitions: partitions.into_iter().collect(),
-                now,
-                kafka_alone,
-                with_tanist,
-                scores: scores.cloned().unwrap_or_default(),
-            })
+            .map(
+                |((now, kafka_alone, with_tanist, scores), partitions)| NewLeaders {
+                    partitions: partitions.into_iter().collect(),
+                    now,
+                    kafka_alone,
+                    with_tanist,
+                    scores: scores.cloned().unwrap_or_default(),
+                },
+            )
             .collect()
     }
 
@@ -314,35 +516,56 @@ impl<'a> DryRun<'a> {
         kafka_alone: &Aftermath,
         with_tanist: &Aftermath,
     ) -> Vec<BrokerForecast> {
-        let loads = [&BTreeMap::new(), &kafka_alone.leaders, &with_tanist.leaders].map(|moved| self.loads_with(moved));
+        let loads = [&BTreeMap::new(), &kafka_alone.leaders, &with_tanist.leaders]
+            .map(|moved| self.loads_with(moved));
         let mut forecasts = Vec::new();
         for (broker, registration) in &self.topology.brokers {
-            let [now, kafka_alone, with_tanist] =
-                loads.each_ref().map(|all| all.get(broker).copied().unwrap_or_default());
+            let [now, kafka_alone, with_tanist] = loads
+                .each_ref()
+                .map(|all| all.get(broker).copied().unwrap_or_default());
             let fate = match failure.brokers.contains(broker) {
                 _ if self.is_down(*broker) => BrokerFate::IsDownAlready,
                 true => BrokerFate::Fails,
                 false => BrokerFate::Works,
             };
             let rack = registration.rack.clone();
-            forecasts.push(BrokerForecast { broker: *broker, rack, fate, now, kafka_alone, with_tanist });
+            forecasts.push(BrokerForecast {
+                broker: *broker,
+                rack,
+                fate,
+                now,
+                kafka_alone,
+                with_tanist,
+            });
         }
         forecasts
     }
 
     /// Returns what each broker leads if these partitions have these leaders.
-    fn loads_with(&self, leaders: &BTreeMap<PartitionId, Option<BrokerId>>) -> BTreeMap<BrokerId, LeaderLoad> {
+    fn loads_with(
+        &self,
+        leaders: &BTreeMap<PartitionId, Option<BrokerId>>,
+    ) -> BTreeMap<BrokerId, LeaderLoad> {
         let mut loads = self.cluster.snapshot.loads.clone();
         for (id, to) in leaders {
             self.move_load(
                 id,
-                self.topology.partitions.get(id).and_then(|partition| partition.leader),
+                self.topology
+                    .partitions
+                    .get(id)
+                    .and_then(|partition| partition.leader),
                 *to,
                 &mut loads,
             );
         }
         let led = loads.into_iter().map(|(broker, load)| {
-            (broker, LeaderLoad { partitions: load.partitions_led, bytes_in_per_s: load.bytes_in_per_sec })
+            (
+                broker,
+                LeaderLoad {
+                    partitions: load.partitions_led,
+                    bytes_in_per_s: load.bytes_in_per_sec,
+                },
+            )
         });
         led.collect()
     }
@@ -355,14 +578,32 @@ impl<'a> DryRun<'a> {
         to: Option<BrokerId>,
         loads: &mut BTreeMap<BrokerId, BrokerLoad>,
     ) {
-        let Some(from) = from.filter(|from| Some(*from) != to) else { return };
-        let bytes = self.cluster.snapshot.bytes_in_per_sec.get(id, from).unwrap_or_default();
-        let internal = u32::from(self.topology.topics.get(&id.topic).is_some_and(|topic| topic.internal));
+        let Some(from) = from.filter(|from| Some(*from) != to) else {
+            return;
+        };
+        let bytes = self
+            .cluster
+            .snapshot
+            .bytes_in_per_sec
+            .get(id, from)
+            .unwrap_or_default();
+        let internal = u32::from(
+            self.topology
+                .topics
+                .get(&id.topic)
+                .is_some_and(|topic| topic.internal),
+        );
         if let Some(load) = loads.get_mut(&from) {
             load.partitions_led = load.partitions_led.saturating_sub(1);
             load.internal_partitions_led = load.internal_partitions_led.saturating_sub(internal);
             // The sum was measured when the broker may have led other partitions.
-            let rest = |sum: u64| if load.partitions_led == 0 { 0 } else { sum.saturating_sub(bytes) };
+            let rest = |sum: u64| {
+                if load.partitions_led == 0 {
+                    0
+                } else {
+                    sum.saturating_sub(bytes)
+                }
+            };
             load.bytes_in_per_sec = load.bytes_in_per_sec.map(rest);
         }
         if let Some(load) = to.and_then(|to| loads.get_mut(&to)) {

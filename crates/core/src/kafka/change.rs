@@ -1,7 +1,7 @@
 //! Carries out one step of a requested change.
 //!
-//! Each step first reads the current state and sends only what is missing, so a step can be repeated after an
-//! interruption.
+//! Each step first reads the current state and sends only what is missing, so a step can be
+//! repeated after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,45 +10,79 @@ use futures::future::join_all;
 use super::StepSender;
 use super::network::Network;
 use super::preflight::step_status;
-use super::request::{NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
+use super::request::{
+    NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
+};
 use super::step_sender::{ApplyError, PeerPreference, SendLease, refusal_from};
 use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::record::{StepRefusal, StepStatus};
 use tanist_model::topology::{PartitionSet, Topology};
 
-/// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting is one.
+/// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting
+/// is one.
 const OWNERS_PER_REQUEST_MAX: usize = 1_000;
 
 impl<N: Network> StepSender<N> {
-    pub(super) async fn carry_out(&self, step: &ChangeStep, lease: SendLease) -> Result<StepStatus, ApplyError> {
+    pub(super) async fn carry_out(
+        &self,
+        step: &ChangeStep,
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
         match step {
             ChangeStep::Reassign { partitions } => self.reassign(partitions, lease).await,
-            ChangeStep::CancelReassignments { partitions } => self.cancel_reassignments(partitions, lease).await,
-            // The controller sends leader moves as `Action::ReorderAndElect`, and changes its settings itself.
+            ChangeStep::CancelReassignments { partitions } => {
+                self.cancel_reassignments(partitions, lease).await
+            }
+            // The controller sends leader moves as `Action::ReorderAndElect`, and changes its
+            // settings itself.
             ChangeStep::MoveLeaders { .. } | ChangeStep::ChangeTanist { .. } => {
                 Err(ApplyError::Stale(StepRefusal::Stale))
             }
-            ChangeStep::ChangeSettings { settings } => {
-                self.change_settings(settings, lease).await.map_err(change_error)
-            }
-            ChangeStep::AddPartitions { topic, existing, replicas } => {
-                self.add_partitions(*topic, *existing, replicas, lease).await.map_err(change_error)
-            }
+            ChangeStep::ChangeSettings { settings } => self
+                .change_settings(settings, lease)
+                .await
+                .map_err(change_error),
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            } => self
+                .add_partitions(*topic, *existing, replicas, lease)
+                .await
+                .map_err(change_error),
             ChangeStep::CreateTopic(topic) => {
                 let request = Request::CreateTopic(topic.clone());
-                match self.send(request, &PeerPreference::default(), lease).await.map_err(change_error)? {
-                    Reply::TopicCreated(id) => Ok(step_status(&new_partitions(id, 0, topic.replicas.len()), &[])),
-                    other => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
+                match self
+                    .send(request, &PeerPreference::default(), lease)
+                    .await
+                    .map_err(change_error)?
+                {
+                    Reply::TopicCreated(id) => Ok(step_status(
+                        &new_partitions(id, 0, topic.replicas.len()),
+                        &[],
+                    )),
+                    other => Err(ApplyError::Unanswered(format!(
+                        "unexpected reply {other:?}"
+                    ))),
                 }
             }
         }
     }
 
-    async fn reassign(&self, changes: &[ReplicaChange], lease: SendLease) -> Result<StepStatus, ApplyError> {
-        let topics = changes.iter().map(|change| change.partition.topic).collect();
+    async fn reassign(
+        &self,
+        changes: &[ReplicaChange],
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
+        let topics = changes
+            .iter()
+            .map(|change| change.partition.topic)
+            .collect();
         let mut preference = PeerPreference::default();
-        let topology = self.reread_partitions(&topics, &mut preference, lease).await?;
+        let topology = self
+            .reread_partitions(&topics, &mut preference, lease)
+            .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
         let (mut ready, mut done, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for change in changes {
@@ -62,51 +96,93 @@ impl<N: Network> StepSender<N> {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
         if !ready.is_empty() {
-            let keeps_factor = ready.iter().all(|change| change.from.len() == change.to.len());
+            let keeps_factor = ready
+                .iter()
+                .all(|change| change.from.len() == change.to.len());
             let reassignment = |change: &&ReplicaChange| Reassignment {
                 partition: change.partition,
                 replicas: Some(change.to.clone()),
             };
-            let factor_change =
-                if keeps_factor { ReplicationFactorChange::Forbidden } else { ReplicationFactorChange::Allowed };
-            let request = Request::Reassign { reassignments: ready.iter().map(reassignment).collect(), factor_change };
-            let refused = self.send_for_partitions(request, &preference, lease).await?;
-            done.extend(accepted(ready.iter().map(|change| change.partition), &refused));
+            let factor_change = if keeps_factor {
+                ReplicationFactorChange::Forbidden
+            } else {
+                ReplicationFactorChange::Allowed
+            };
+            let request = Request::Reassign {
+                reassignments: ready.iter().map(reassignment).collect(),
+                factor_change,
+            };
+            let refused = self
+                .send_for_partitions(request, &preference, lease)
+                .await?;
+            done.extend(accepted(
+                ready.iter().map(|change| change.partition),
+                &refused,
+            ));
             skipped.extend(refused);
         }
         Ok(step_status(&done, &skipped))
     }
 
-    async fn cancel_reassignments(&self, wanted: &PartitionSet, lease: SendLease) -> Result<StepStatus, ApplyError> {
+    async fn cancel_reassignments(
+        &self,
+        wanted: &PartitionSet,
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
         let topics = wanted.iter().map(|id| id.topic).collect();
         let mut preference = PeerPreference::default();
         // The client needs the names of the topics.
-        self.reread_partitions(&topics, &mut preference, lease).await?;
+        self.reread_partitions(&topics, &mut preference, lease)
+            .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
-        let cancelled = |partition| Reassignment { partition, replicas: None };
-        let reassignments: Vec<Reassignment> =
-            wanted.iter().filter(|id| ongoing.contains_key(id)).map(cancelled).collect();
+        let cancelled = |partition| Reassignment {
+            partition,
+            replicas: None,
+        };
+        let reassignments: Vec<Reassignment> = wanted
+            .iter()
+            .filter(|id| ongoing.contains_key(id))
+            .map(cancelled)
+            .collect();
         if reassignments.is_empty() {
             return Ok(step_status(&wanted.iter().collect::<Vec<_>>(), &[]));
         }
-        let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Forbidden };
-        let refused = self.send_for_partitions(request, &preference, lease).await?;
+        let request = Request::Reassign {
+            reassignments,
+            factor_change: ReplicationFactorChange::Forbidden,
+        };
+        let refused = self
+            .send_for_partitions(request, &preference, lease)
+            .await?;
         Ok(step_status(&accepted(wanted.iter(), &refused), &refused))
     }
 
-    /// Changes all settings at the same time, with one request for each broker and as few as possible for topics.
-    async fn change_settings(&self, changes: &[SettingChange], lease: SendLease) -> Result<StepStatus, ApplyError> {
+    /// Changes all settings at the same time, with one request for each broker and as few as
+    /// possible for topics.
+    async fn change_settings(
+        &self,
+        changes: &[SettingChange],
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
         let mut settings = NewSettings::new();
         for change in changes {
-            settings.entry(change.owner).or_default().insert(change.name.clone(), change.to.clone());
+            settings
+                .entry(change.owner)
+                .or_default()
+                .insert(change.name.clone(), change.to.clone());
         }
         let mut preference = PeerPreference::default();
         let mut refused = BTreeSet::new();
         let topics: BTreeSet<TopicId> = settings.keys().filter_map(|owner| owner.topic()).collect();
         if !topics.is_empty() {
-            let topology = self.reread_partitions(&topics, &mut preference, lease).await?;
-            let is_deleted =
-                |owner: &SettingOwner| owner.topic().is_some_and(|topic| !topology.topics.contains_key(&topic));
+            let topology = self
+                .reread_partitions(&topics, &mut preference, lease)
+                .await?;
+            let is_deleted = |owner: &SettingOwner| {
+                owner
+                    .topic()
+                    .is_some_and(|topic| !topology.topics.contains_key(&topic))
+            };
             for (_, values) in settings.extract_if(.., |owner, _| is_deleted(owner)) {
                 // A deleted topic has no settings left to reset.
                 if values.values().any(Option::is_some) {
@@ -116,17 +192,26 @@ impl<N: Network> StepSender<N> {
         }
         let mut requests = Vec::new();
         // A broker accepts only its own settings.
-        for (owner, values) in settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_))) {
-            let SettingOwner::Broker(broker) = owner else { continue };
+        for (owner, values) in
+            settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_)))
+        {
+            let SettingOwner::Broker(broker) = owner else {
+                continue;
+            };
             requests.push((vec![broker], NewSettings::from([(owner, values)])));
         }
         while !settings.is_empty() {
-            let later = settings.keys().nth(OWNERS_PER_REQUEST_MAX).copied().map(|owner| settings.split_off(&owner));
+            let later = settings
+                .keys()
+                .nth(OWNERS_PER_REQUEST_MAX)
+                .copied()
+                .map(|owner| settings.split_off(&owner));
             let now = std::mem::replace(&mut settings, later.unwrap_or_default());
             requests.push((self.peers_for_changes(&preference), now));
         }
-        let requests =
-            requests.into_iter().map(|(peers, some)| self.send_to(peers, Request::AlterSettings(some), lease));
+        let requests = requests
+            .into_iter()
+            .map(|(peers, some)| self.send_to(peers, Request::AlterSettings(some), lease));
         combine_results(join_all(requests).await, refused)
     }
 
@@ -138,7 +223,9 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<StepStatus, ApplyError> {
         let mut preference = PeerPreference::default();
-        let topology = self.reread_partitions(&BTreeSet::from([topic]), &mut preference, lease).await?;
+        let topology = self
+            .reread_partitions(&BTreeSet::from([topic]), &mut preference, lease)
+            .await?;
         let count = topology.partitions_of(topic).count();
         let expected = usize::try_from(existing).unwrap_or(usize::MAX);
         let added = new_partitions(topic, expected, replicas.len());
@@ -148,8 +235,16 @@ impl<N: Network> StepSender<N> {
         if count != expected {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
-        self.send(Request::CreatePartitions { topic, existing, replicas: replicas.to_vec() }, &preference, lease)
-            .await?;
+        self.send(
+            Request::CreatePartitions {
+                topic,
+                existing,
+                replicas: replicas.to_vec(),
+            },
+            &preference,
+            lease,
+        )
+        .await?;
         Ok(step_status(&added, &[]))
     }
 }
@@ -167,10 +262,19 @@ fn replica_state(
     fresh: &Topology,
     ongoing: &BTreeMap<PartitionId, OngoingReassignment>,
 ) -> ReplicaState {
-    let Some(partition) = fresh.partitions.get(&change.partition) else { return ReplicaState::Changed };
+    let Some(partition) = fresh.partitions.get(&change.partition) else {
+        return ReplicaState::Changed;
+    };
     if let Some(ongoing) = ongoing.get(&change.partition) {
-        let target = ongoing.replicas.iter().filter(|id| !ongoing.removing.contains(id));
-        return if target.eq(&change.to) { ReplicaState::AlreadyDone } else { ReplicaState::Changed };
+        let target = ongoing
+            .replicas
+            .iter()
+            .filter(|id| !ongoing.removing.contains(id));
+        return if target.eq(&change.to) {
+            ReplicaState::AlreadyDone
+        } else {
+            ReplicaState::Changed
+        };
     }
     match &partition.replicas {
         replicas if *replicas == change.to => ReplicaState::AlreadyDone,
@@ -180,18 +284,23 @@ fn replica_state(
 }
 
 /// Returns the partitions that Kafka did not refuse.
-fn accepted(sent: impl Iterator<Item = PartitionId>, refused: &[(StepRefusal, PartitionId)]) -> Vec<PartitionId> {
+fn accepted(
+    sent: impl Iterator<Item = PartitionId>,
+    refused: &[(StepRefusal, PartitionId)],
+) -> Vec<PartitionId> {
     let refused: BTreeSet<PartitionId> = refused.iter().map(|(_, id)| *id).collect();
     sent.filter(|id| !refused.contains(id)).collect()
 }
 
 fn new_partitions(topic: TopicId, existing: usize, count: usize) -> Vec<PartitionId> {
     let numbers = (0_i32..).skip(existing).take(count);
-    numbers.map(|number| PartitionId { topic, number }).collect()
+    numbers
+        .map(|number| PartitionId { topic, number })
+        .collect()
 }
 
-/// Combines the answers to requests that change settings. If only some of them took effect, the result is unknown as
-/// long as one has no answer.
+/// Combines the answers to requests that change settings. If only some of them took effect, the
+/// result is unknown as long as one has no answer.
 fn combine_results(
     results: Vec<Result<Reply, ApplyError>>,
     mut refused: BTreeSet<StepRefusal>,
@@ -201,9 +310,18 @@ fn combine_results(
         match result {
             Ok(Reply::SettingResults(owners)) => {
                 has_changed |= owners.values().any(Option::is_none);
-                refused.extend(owners.into_values().flatten().map(|code| change_refusal(refusal_from(code))));
+                refused.extend(
+                    owners
+                        .into_values()
+                        .flatten()
+                        .map(|code| change_refusal(refusal_from(code))),
+                );
             }
-            Ok(other) => error = Some(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
+            Ok(other) => {
+                error = Some(ApplyError::Unanswered(format!(
+                    "unexpected reply {other:?}"
+                )))
+            }
             Err(ApplyError::Refused(reason, message)) => {
                 refused.insert(change_refusal(reason));
                 refusal = Some(ApplyError::Refused(reason, message));
@@ -213,16 +331,22 @@ fn combine_results(
     }
     match (error, refusal) {
         (Some(error @ ApplyError::Unanswered(_)), _) => Err(error),
-        (Some(error), _) if has_changed => {
-            Err(ApplyError::Unanswered(format!("only some of the settings were changed: {error}")))
-        }
+        (Some(error), _) if has_changed => Err(ApplyError::Unanswered(format!(
+            "only some of the settings were changed: {error}"
+        ))),
         (Some(error), _) => Err(error),
         (None, refusal) if !has_changed && !refused.is_empty() => {
             Err(refusal.unwrap_or(ApplyError::Stale(StepRefusal::Stale)))
         }
         (None, _) => {
-            let refused = refused.into_iter().map(|reason| (reason, PartitionSet::default())).collect();
-            Ok(StepStatus::Done { applied: PartitionSet::default(), refused })
+            let refused = refused
+                .into_iter()
+                .map(|reason| (reason, PartitionSet::default()))
+                .collect();
+            Ok(StepStatus::Done {
+                applied: PartitionSet::default(),
+                refused,
+            })
         }
     }
 }
@@ -230,13 +354,19 @@ fn combine_results(
 /// Replaces the error for a missing right, because failovers do not need this right.
 fn change_error(error: ApplyError) -> ApplyError {
     match error {
-        ApplyError::Refused(reason, message) => ApplyError::Refused(change_refusal(reason), message),
+        ApplyError::Refused(reason, message) => {
+            ApplyError::Refused(change_refusal(reason), message)
+        }
         error => error,
     }
 }
 
 fn change_refusal(reason: StepRefusal) -> StepRefusal {
-    if reason == StepRefusal::Denied { StepRefusal::ChangeDenied } else { reason }
+    if reason == StepRefusal::Denied {
+        StepRefusal::ChangeDenied
+    } else {
+        reason
+    }
 }
 
 #[cfg(test)]
@@ -249,7 +379,10 @@ mod tests {
     use tanist_model::ids::LeaderEpoch;
     use tanist_model::topology::Partition;
 
-    const PARTITION: PartitionId = PartitionId { topic: TopicId([1; 16]), number: 0 };
+    const PARTITION: PartitionId = PartitionId {
+        topic: TopicId([1; 16]),
+        number: 0,
+    };
 
     fn ids(numbers: &[i32]) -> Vec<BrokerId> {
         numbers.iter().copied().map(BrokerId).collect()
@@ -257,7 +390,11 @@ mod tests {
 
     /// Returns what becomes of a change from 1,2 to 1,3.
     fn state(current: &[i32], ongoing: Option<([i32; 3], i32)>) -> ReplicaState {
-        let change = ReplicaChange { partition: PARTITION, from: ids(&[1, 2]), to: ids(&[1, 3]) };
+        let change = ReplicaChange {
+            partition: PARTITION,
+            from: ids(&[1, 2]),
+            to: ids(&[1, 3]),
+        };
         let partition = Partition {
             leader: Some(BrokerId(1)),
             leader_epoch: LeaderEpoch(1),
@@ -266,10 +403,20 @@ mod tests {
             elr: BTreeSet::new(),
             reassigning: false,
         };
-        let fresh = Topology { partitions: [(PARTITION, partition)].into(), ..Topology::default() };
+        let fresh = Topology {
+            partitions: [(PARTITION, partition)].into(),
+            ..Topology::default()
+        };
         let ongoing = ongoing.map(|(replicas, removing)| {
             let (replicas, removing) = (ids(&replicas), ids(&[removing]));
-            (PARTITION, OngoingReassignment { replicas, adding: Vec::new(), removing })
+            (
+                PARTITION,
+                OngoingReassignment {
+                    replicas,
+                    adding: Vec::new(),
+                    removing,
+                },
+            )
         });
         replica_state(&change, &fresh, &ongoing.into_iter().collect())
     }
@@ -278,20 +425,44 @@ mod tests {
     fn only_partitions_with_the_planned_replicas_are_reassigned() {
         assert_eq!(state(&[1, 2], None), AsPlanned);
         assert_eq!(state(&[1, 3], None), AlreadyDone);
-        assert_eq!(state(&[2, 1], None), Changed, "a failover has changed the order");
-        assert_eq!(state(&[1, 3, 2], Some(([1, 3, 2], 2))), AlreadyDone, "the new replicas are being copied");
-        assert_eq!(state(&[1, 2], Some(([1, 4, 2], 2))), Changed, "another tool moves the partition");
+        assert_eq!(
+            state(&[2, 1], None),
+            Changed,
+            "a failover has changed the order"
+        );
+        assert_eq!(
+            state(&[1, 3, 2], Some(([1, 3, 2], 2))),
+            AlreadyDone,
+            "the new replicas are being copied"
+        );
+        assert_eq!(
+            state(&[1, 2], Some(([1, 4, 2], 2))),
+            Changed,
+            "another tool moves the partition"
+        );
     }
 
     #[test]
     fn result_of_changed_settings_follows_from_all_answers() {
-        let done = || Ok(Reply::SettingResults([(SettingOwner::Broker(BrokerId(1)), None)].into()));
+        let done = || {
+            Ok(Reply::SettingResults(
+                [(SettingOwner::Broker(BrokerId(1)), None)].into(),
+            ))
+        };
         let partly = || {
             let denied = Some(ResponseError::ClusterAuthorizationFailed);
-            let owners = [(SettingOwner::Broker(BrokerId(1)), None), (SettingOwner::Broker(BrokerId(2)), denied)];
+            let owners = [
+                (SettingOwner::Broker(BrokerId(1)), None),
+                (SettingOwner::Broker(BrokerId(2)), denied),
+            ];
             Ok(Reply::SettingResults(owners.into()))
         };
-        let refused = || Err(ApplyError::Refused(StepRefusal::InvalidSetting, "no number".to_owned()));
+        let refused = || {
+            Err(ApplyError::Refused(
+                StepRefusal::InvalidSetting,
+                "no number".to_owned(),
+            ))
+        };
         let unreachable = || Err(ApplyError::Unreachable("b2 is down".to_owned()));
         let mut table = String::new();
         for (name, results, stale) in [
@@ -304,10 +475,16 @@ mod tests {
             ("deleted topic", Vec::new(), true),
             ("deleted topic, done", vec![done()], true),
         ] {
-            let result = combine_results(results, stale.then_some(StepRefusal::Stale).into_iter().collect());
+            let result = combine_results(
+                results,
+                stale.then_some(StepRefusal::Stale).into_iter().collect(),
+            );
             table.push_str(&match result {
                 Ok(StepStatus::Done { refused, .. }) => {
-                    format!("{name}: done except {:?}\n", refused.into_iter().map(|(why, _)| why).collect::<Vec<_>>())
+                    format!(
+                        "{name}: done except {:?}\n",
+                        refused.into_iter().map(|(why, _)| why).collect::<Vec<_>>()
+                    )
                 }
                 Ok(other) => format!("{name}: {other:?}\n"),
                 Err(error) => format!("{name}: {error}\n"),

@@ -32,7 +32,13 @@ pub struct Client<N: Network> {
 impl<N: Network> Client<N> {
     /// Opens no connection yet.
     pub fn new(network: N, intervals: PollIntervals, listener: Listener) -> Arc<Self> {
-        Arc::new(Self { network, intervals, listener, known: KnownCluster::default(), connections: Mutex::default() })
+        Arc::new(Self {
+            network,
+            intervals,
+            listener,
+            known: KnownCluster::default(),
+            connections: Mutex::default(),
+        })
     }
 
     /// Returns the brokers that this node watches.
@@ -42,7 +48,9 @@ impl<N: Network> Client<N> {
 
     fn connections(&self) -> MutexGuard<'_, Connections<N::Connection>> {
         // The connections stay valid if a task panics.
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the connection for this purpose, and opens it if necessary.
@@ -57,11 +65,13 @@ impl<N: Network> Client<N> {
             return Ok(open);
         }
         let connection = Arc::new(self.open(broker, purpose, within).await?);
-        self.connections().insert((broker, purpose), Arc::clone(&connection));
+        self.connections()
+            .insert((broker, purpose), Arc::clone(&connection));
         Ok(connection)
     }
 
-    /// Lets later requests use a new connection. The old one stays open for as long as a task holds it.
+    /// Lets later requests use a new connection. The old one stays open for as long as a task holds
+    /// it.
     pub(super) fn retire_connection(&self, broker: BrokerId, purpose: Purpose) {
         self.connections().remove(&(broker, purpose));
     }
@@ -73,7 +83,13 @@ impl<N: Network> Client<N> {
         purpose: Purpose,
         within: Duration,
     ) -> Result<N::Connection, CallError> {
-        match self.within(within, self.network.connect(Peer::Broker(broker), purpose, within)).await {
+        match self
+            .within(
+                within,
+                self.network.connect(Peer::Broker(broker), purpose, within),
+            )
+            .await
+        {
             Some(opened) => opened.map(|(connection, greeting)| {
                 self.known.learn_release(broker, greeting.release);
                 connection
@@ -85,8 +101,9 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Connects if necessary and sends a request that changes nothing. The time limit applies to each of the two, so that a
-    /// slow network does not prevent every attempt after a lost connection.
+    /// Connects if necessary and sends a request that changes nothing. The time limit applies to
+    /// each of the two, so that a slow network does not prevent every attempt after a lost
+    /// connection.
     pub(super) async fn ask(
         &self,
         broker: BrokerId,
@@ -105,22 +122,31 @@ impl<N: Network> Client<N> {
         purpose: Purpose,
         request: Request,
     ) -> Result<Reply, ProbeError> {
-        self.ask(broker, purpose, request, self.intervals.request_timeout).await.map_err(|error| error.cause.into())
+        self.ask(broker, purpose, request, self.intervals.request_timeout)
+            .await
+            .map_err(|error| error.cause.into())
     }
 
     /// Asks all addresses in the settings at the same time which brokers the cluster has.
     pub async fn find_brokers(&self) -> Result<(), ProbeError> {
         let ask = |index| async move {
             let (peer, within) = (Peer::Bootstrap(index), self.intervals.request_timeout);
-            let (connection, _) = self.network.connect(peer, Purpose::Topology, self.intervals.connect_timeout).await?;
-            self.network.call(&connection, Request::DescribeCluster, within).await
+            let (connection, _) = self
+                .network
+                .connect(peer, Purpose::Topology, self.intervals.connect_timeout)
+                .await?;
+            self.network
+                .call(&connection, Request::DescribeCluster, within)
+                .await
         };
-        let mut replies: FuturesUnordered<_> = (0..self.network.bootstrap_count()).map(ask).collect();
+        let mut replies: FuturesUnordered<_> =
+            (0..self.network.bootstrap_count()).map(ask).collect();
         let mut last_error = ProbeError::NoAnswer;
         while let Some(reply) = replies.next().await {
             match reply {
                 Ok(Reply::Cluster { registered, .. }) => {
-                    self.known.add_brokers(registered.into_keys(), self.network.now());
+                    self.known
+                        .add_brokers(registered.into_keys(), self.network.now());
                     return Ok(());
                 }
                 Ok(_) => last_error = ProbeError::Malformed,
@@ -130,16 +156,26 @@ impl<N: Network> Client<N> {
         Err(last_error)
     }
 
-    /// Stores the topology, adds new brokers, and closes the connections to those that have left the cluster.
+    /// Stores the topology, adds new brokers, and closes the connections to those that have left
+    /// the cluster.
     pub(super) fn learn_topology(&self, topology: &Arc<Topology>) {
-        let brokers = topology.brokers.keys().copied().filter(|broker| self.network.has_address(*broker));
+        let brokers = topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| self.network.has_address(*broker));
         self.known.add_brokers(brokers, self.network.now());
         let left = self.known.learn_topology(topology);
-        self.connections().retain(|(broker, _), _| !left.contains(broker));
+        self.connections()
+            .retain(|(broker, _), _| !left.contains(broker));
     }
 
     /// Returns the output of a future, or `None` if it takes longer than this.
-    pub(super) async fn within<T>(&self, span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
+    pub(super) async fn within<T>(
+        &self,
+        span: Duration,
+        future: impl Future<Output = T> + Send,
+    ) -> Option<T> {
         match select(pin!(future), pin!(self.network.sleep(span))).await {
             Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,

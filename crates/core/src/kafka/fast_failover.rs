@@ -1,20 +1,22 @@
-//! Sends the request that takes a failed broker out of the ISRs. This is the most dangerous code in Tanist.
+//! Sends the request that takes a failed broker out of the ISRs. This is the most dangerous code in
+//! Tanist.
 //!
-//! The request names each partition three times, first without the failed broker, and has no condition (decision 4). If
-//! another replica has left the ISR by the time at which Kafka runs it, Kafka does not fail over. It begins to remove
-//! the replica on the failed broker instead, and deletes it as soon as all others are in sync again. That can be two
-//! seconds later.
+//! The request names each partition three times, first without the failed broker, and has no
+//! condition (decision 4). If another replica has left the ISR by the time at which Kafka runs it,
+//! Kafka does not fail over. It begins to remove the replica on the failed broker instead, and
+//! deletes it as soon as all others are in sync again. That can be two seconds later.
 //!
-//! So the request goes only through a broker that has just answered from the controller, and a cancel is written right
-//! behind it. A broker reads the next request of a connection only after it has answered the one before. However long
-//! it holds the first request, the cancel follows one round trip later, and changes nothing where the failover has
-//! worked. But a broker drops unread requests when the connection closes, so the connection must stay open until the
-//! cancel is answered.
+//! So the request goes only through a broker that has just answered from the controller, and a
+//! cancel is written right behind it. A broker reads the next request of a connection only after it
+//! has answered the one before. However long it holds the first request, the cancel follows one
+//! round trip later, and changes nothing where the failover has worked. But a broker drops unread
+//! requests when the connection closes, so the connection must stay open until the cancel is
+//! answered.
 //!
-//! A replica can still be lost, for example if the forwarding broker dies between the two requests. Tanist accepts this
-//! because no documented request shrinks an ISR, and `acks=all` writes would wait for Kafka (decision 4). No
-//! acknowledged record is lost, and the guard allows the request only where all replicas are in sync and
-//! `min.insync.replicas` of them remain (invariant 8).
+//! A replica can still be lost, for example if the forwarding broker dies between the two requests.
+//! Tanist accepts this because no documented request shrinks an ISR, and `acks=all` writes would
+//! wait for Kafka (decision 4). No acknowledged record is lost, and the guard allows the request
+//! only where all replicas are in sync and `min.insync.replicas` of them remain (invariant 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +44,8 @@ struct Removals {
 }
 
 impl<N: Network> StepSender<N> {
-    /// Takes `failed` out of the ISRs of these partitions, and returns those for which Kafka has not done it.
+    /// Takes `failed` out of the ISRs of these partitions, and returns those for which Kafka has
+    /// not done it.
     ///
     /// Sets `open_request` if the request can still cost replicas, whatever the result is.
     pub(super) async fn remove_from_isr(
@@ -55,26 +58,54 @@ impl<N: Network> StepSender<N> {
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         self.check_replica(failed, ready, forwarder, lease).await?;
         let partitions: PartitionSet = ready.iter().map(|partition| partition.id).collect();
-        let request = reassign(ready.iter().flat_map(|partition| partition.without(failed)).collect());
-        let (client, connection, behind) =
-            (Arc::clone(&self.client), Arc::clone(&forwarder.connection), self.request_behind(&partitions));
-        let mut behind = async move { client.network.call(&connection, behind, CANCEL_KEPT_FOR).await }.boxed();
+        let request = reassign(
+            ready
+                .iter()
+                .flat_map(|partition| partition.without(failed))
+                .collect(),
+        );
+        let (client, connection, behind) = (
+            Arc::clone(&self.client),
+            Arc::clone(&forwarder.connection),
+            self.request_behind(&partitions),
+        );
+        let mut behind = async move {
+            client
+                .network
+                .call(&connection, behind, CANCEL_KEPT_FOR)
+                .await
+        }
+        .boxed();
         let within = self.remaining(lease)?;
-        let request = self.client.network.call(&forwarder.connection, request, within);
+        let request = self
+            .client
+            .network
+            .call(&forwarder.connection, request, within);
         let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
-        if let Err(CallError { may_have_arrived: false, message, .. }) = answer {
+        if let Err(CallError {
+            may_have_arrived: false,
+            message,
+            ..
+        }) = answer
+        {
             return Err(ApplyError::Unreachable(message));
         }
         let is_waiting = answer_behind.is_none();
-        let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions)) else {
-            // Kafka has not confirmed the end of the failover, so the broker may still hold it and pass it on later.
-            // Tanist does not repeat it through another broker, and the leader watches these partitions (decision 5).
-            // Later steps use a new connection, because they would wait behind the held request. If the cancel is still
-            // waiting, a task keeps the old connection open for it, also after this step has ended.
-            let open = OpenRequest { partitions, held_by: BTreeSet::from([forwarder.broker]) };
+        let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions))
+        else {
+            // Kafka has not confirmed the end of the failover, so the broker may still hold it and
+            // pass it on later. Tanist does not repeat it through another broker, and the leader
+            // watches these partitions (decision 5). Later steps use a new connection, because they
+            // would wait behind the held request. If the cancel is still waiting, a task keeps the
+            // old connection open for it, also after this step has ended.
+            let open = OpenRequest {
+                partitions,
+                held_by: BTreeSet::from([forwarder.broker]),
+            };
             *open_request = Some(open.clone());
             self.selector().timed_out(&forwarder.broker);
-            self.client.retire_connection(forwarder.broker, Purpose::Steps);
+            self.client
+                .retire_connection(forwarder.broker, Purpose::Steps);
             if is_waiting {
                 let client = Arc::clone(&self.client);
                 let keep_connection = async move {
@@ -84,30 +115,60 @@ impl<N: Network> StepSender<N> {
                 };
                 self.client.network.spawn(keep_connection.boxed());
             }
-            return Err(ApplyError::Unanswered(format!("{} has not answered the failover", forwarder.broker)));
+            return Err(ApplyError::Unanswered(format!(
+                "{} has not answered the failover",
+                forwarder.broker
+            )));
         };
         if !removals.in_progress.is_empty() {
             let partitions = removals.in_progress.iter().copied().collect();
-            *open_request = Some(OpenRequest { partitions, held_by: BTreeSet::new() });
+            *open_request = Some(OpenRequest {
+                partitions,
+                held_by: BTreeSet::new(),
+            });
         }
-        let unmoved = removals.cancelled.into_iter().map(|id| (id, StepRefusal::Stale));
-        let unmoved = unmoved.chain(removals.in_progress.into_iter().map(|id| (id, StepRefusal::NotConfirmed)));
-        let refused = refused_partitions(answer, &partitions)?.into_iter().map(|(why, id)| (id, why));
-        Ok(unmoved.chain(refused).collect::<BTreeMap<_, _>>().into_iter().map(|(id, why)| (why, id)).collect())
+        let unmoved = removals
+            .cancelled
+            .into_iter()
+            .map(|id| (id, StepRefusal::Stale));
+        let unmoved = unmoved.chain(
+            removals
+                .in_progress
+                .into_iter()
+                .map(|id| (id, StepRefusal::NotConfirmed)),
+        );
+        let refused = refused_partitions(answer, &partitions)?
+            .into_iter()
+            .map(|(why, id)| (id, why));
+        Ok(unmoved
+            .chain(refused)
+            .collect::<BTreeMap<_, _>>()
+            .into_iter()
+            .map(|(id, why)| (why, id))
+            .collect())
     }
 
     /// Returns the request that is written right behind the failover.
     ///
-    /// On a tested release, this is a cancel for all partitions of the failover. It also ends a reassignment that
-    /// somebody has begun on them since Tanist read the list, and that person has to start it again. Reading the list
-    /// once more before the cancel would give Kafka time to delete a replica.
+    /// On a tested release, this is a cancel for all partitions of the failover. It also ends a
+    /// reassignment that somebody has begun on them since Tanist read the list, and that person has
+    /// to start it again. Reading the list once more before the cancel would give Kafka time to
+    /// delete a replica.
     ///
-    /// A release that the project has not tested might treat the failover as a reassignment that adds the failed
-    /// broker. A cancel would then remove that broker. So there, Tanist first reads what Kafka does, and cancels only
-    /// removals.
+    /// A release that the project has not tested might treat the failover as a reassignment that
+    /// adds the failed broker. A cancel would then remove that broker. So there, Tanist first reads
+    /// what Kafka does, and cancels only removals.
     fn request_behind(&self, partitions: &PartitionSet) -> Request {
         if self.client.known.are_releases_tested() {
-            reassign(partitions.iter().map(|partition| Reassignment { partition, replicas: None }).collect())
+            reassign(
+                partitions
+                    .iter()
+                    .map(|partition| Reassignment {
+                        partition,
+                        replicas: None,
+                    })
+                    .collect(),
+            )
         } else {
             Request::ListReassignments
         }
@@ -115,8 +176,9 @@ impl<N: Network> StepSender<N> {
 
     /// Makes sure that Kafka accepts the failed broker in a list of replicas.
     ///
-    /// If it is cordoned or not registered, Kafka accepts only the list without it. Every partition would lose that replica at
-    /// once, and there would be nothing to cancel. Only the broker itself reports a cordon, so Tanist's data can be old.
+    /// If it is cordoned or not registered, Kafka accepts only the list without it. Every partition
+    /// would lose that replica at once, and there would be nothing to cancel. Only the broker
+    /// itself reports a cordon, so Tanist's data can be old.
     async fn check_replica(
         &self,
         failed: BrokerId,
@@ -124,44 +186,79 @@ impl<N: Network> StepSender<N> {
         forwarder: &Responder<N::Connection>,
         lease: SendLease,
     ) -> Result<(), ApplyError> {
-        let Some(partition) = ready.iter().max_by_key(|partition| partition.replicas.len()) else { return Ok(()) };
-        let request = Request::CheckReplica { partition: partition.id, broker: failed };
-        let code = match self.client.network.call(&forwarder.connection, request, self.remaining(lease)?).await {
+        let Some(partition) = ready
+            .iter()
+            .max_by_key(|partition| partition.replicas.len())
+        else {
+            return Ok(());
+        };
+        let request = Request::CheckReplica {
+            partition: partition.id,
+            broker: failed,
+        };
+        let code = match self
+            .client
+            .network
+            .call(&forwarder.connection, request, self.remaining(lease)?)
+            .await
+        {
             Ok(Reply::PartitionResults(results)) => results.get(&partition.id).copied().flatten(),
             // Kafka before 4.1 cannot be asked, and has no cordons.
-            Err(CallError { cause: Cause::Other(ProbeError::Unsupported), .. }) => return Ok(()),
-            Err(CallError { cause: Cause::Kafka(code), .. }) => Some(code),
+            Err(CallError {
+                cause: Cause::Other(ProbeError::Unsupported),
+                ..
+            }) => return Ok(()),
+            Err(CallError {
+                cause: Cause::Kafka(code),
+                ..
+            }) => Some(code),
             Ok(_) | Err(_) => None,
         };
         match code {
             Some(ResponseError::InvalidReplicationFactor) => Ok(()),
-            Some(ResponseError::UnknownTopicOrPartition) => Err(ApplyError::Stale(StepRefusal::Stale)),
-            Some(code) if is_denial(code) => Err(ApplyError::Refused(refusal_from(code), code.to_string())),
-            Some(code @ ResponseError::InvalidReplicaAssignment) => {
-                Err(ApplyError::Refused(refusal_from(code), format!("{failed} is cordoned or not registered")))
+            Some(ResponseError::UnknownTopicOrPartition) => {
+                Err(ApplyError::Stale(StepRefusal::Stale))
             }
-            _ => Err(ApplyError::Unreachable(format!("Kafka has not said whether it accepts {failed} as a replica"))),
+            Some(code) if is_denial(code) => {
+                Err(ApplyError::Refused(refusal_from(code), code.to_string()))
+            }
+            Some(code @ ResponseError::InvalidReplicaAssignment) => Err(ApplyError::Refused(
+                refusal_from(code),
+                format!("{failed} is cordoned or not registered"),
+            )),
+            _ => Err(ApplyError::Unreachable(format!(
+                "Kafka has not said whether it accepts {failed} as a replica"
+            ))),
         }
     }
 }
 
 fn reassign(reassignments: Vec<Reassignment>) -> Request {
-    Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed }
+    Request::Reassign {
+        reassignments,
+        factor_change: ReplicationFactorChange::Allowed,
+    }
 }
 
-/// Reads the answer to the request behind the failover. Returns `None` if it does not prove that the failover has ended.
+/// Reads the answer to the request behind the failover. Returns `None` if it does not prove that
+/// the failover has ended.
 fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) -> Option<Removals> {
     let mut removals = Removals::default();
     match answer {
         Ok(Reply::Reassignments(ongoing)) => {
-            let removing = ongoing.iter().filter(|(id, ongoing)| partitions.contains(id) && ongoing.only_removes());
+            let removing = ongoing
+                .iter()
+                .filter(|(id, ongoing)| partitions.contains(id) && ongoing.only_removes());
             removals.in_progress = removing.map(|(id, _)| *id).collect();
         }
         Ok(Reply::PartitionResults(results)) => {
             for (id, error) in results {
                 match error {
                     None => removals.cancelled.push(id),
-                    Some(ResponseError::NoReassignmentInProgress | ResponseError::UnknownTopicOrPartition) => {}
+                    Some(
+                        ResponseError::NoReassignmentInProgress
+                        | ResponseError::UnknownTopicOrPartition,
+                    ) => {}
                     Some(ResponseError::RequestTimedOut) => return None,
                     // For example, Kafka refuses to cancel while the ISR is empty.
                     Some(_) => removals.in_progress.push(id),
@@ -169,7 +266,10 @@ fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) ->
             }
         }
         // The failover needs the same right.
-        Err(CallError { cause: Cause::Kafka(code), .. }) if is_denial(code) => {}
+        Err(CallError {
+            cause: Cause::Kafka(code),
+            ..
+        }) if is_denial(code) => {}
         Ok(_) | Err(_) => return None,
     }
     Some(removals)
@@ -182,13 +282,21 @@ fn refused_partitions(
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
     match answer {
         Ok(Reply::PartitionResults(results)) => refusals(results),
-        Ok(other) => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
-        Err(CallError { cause: Cause::Kafka(code), message, .. }) if is_denial(code) => {
-            Err(ApplyError::Refused(StepRefusal::Denied, message))
-        }
-        Err(CallError { cause: Cause::Kafka(code), .. }) if code != ResponseError::RequestTimedOut => {
-            Ok(partitions.iter().map(|id| (refusal_from(code), id)).collect())
-        }
+        Ok(other) => Err(ApplyError::Unanswered(format!(
+            "unexpected reply {other:?}"
+        ))),
+        Err(CallError {
+            cause: Cause::Kafka(code),
+            message,
+            ..
+        }) if is_denial(code) => Err(ApplyError::Refused(StepRefusal::Denied, message)),
+        Err(CallError {
+            cause: Cause::Kafka(code),
+            ..
+        }) if code != ResponseError::RequestTimedOut => Ok(partitions
+            .iter()
+            .map(|id| (refusal_from(code), id))
+            .collect()),
         Err(CallError { message, .. }) => Err(ApplyError::Unanswered(message)),
     }
 }

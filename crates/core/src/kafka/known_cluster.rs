@@ -74,25 +74,39 @@ impl KnownCluster {
         self.known().brokers.keys().copied().collect()
     }
 
-    /// Returns the brokers that no task watches yet, each with what stops `COUNT` tasks when it leaves the cluster.
-    pub(super) fn take_unwatched<const COUNT: usize>(&self) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
+    /// Returns the brokers that no task watches yet, each with what stops `COUNT` tasks when it
+    /// leaves the cluster.
+    pub(super) fn take_unwatched<const COUNT: usize>(
+        &self,
+    ) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
         let take = |broker: &mut KnownBroker| {
             let (handle, registration) = AbortHandle::new_pair();
             broker.tasks.push(handle);
             registration
         };
         let mut known = self.known();
-        let unwatched = known.brokers.iter_mut().filter(|(_, broker)| broker.tasks.is_empty());
-        unwatched.map(|(id, broker)| (*id, std::array::from_fn(|_| take(broker)))).collect()
+        let unwatched = known
+            .brokers
+            .iter_mut()
+            .filter(|(_, broker)| broker.tasks.is_empty());
+        unwatched
+            .map(|(id, broker)| (*id, std::array::from_fn(|_| take(broker))))
+            .collect()
     }
 
     /// Returns what asks for a ping of this broker at once.
     pub(super) fn ping_wanted(&self, broker: BrokerId) -> Option<Arc<Wakeup>> {
-        self.known().brokers.get(&broker).map(|known| Arc::clone(&known.ping_wanted))
+        self.known()
+            .brokers
+            .get(&broker)
+            .map(|known| Arc::clone(&known.ping_wanted))
     }
 
     pub(super) fn answers(&self, broker: BrokerId) -> bool {
-        self.known().brokers.get(&broker).is_some_and(|known| known.answers)
+        self.known()
+            .brokers
+            .get(&broker)
+            .is_some_and(|known| known.answers)
     }
 
     pub(super) fn note_answer(&self, broker: BrokerId) {
@@ -110,20 +124,28 @@ impl KnownCluster {
     /// Returns whether the project has tested the releases of all brokers that have answered.
     pub(super) fn are_releases_tested(&self) -> bool {
         let known = self.known();
-        let mut releases = known.brokers.values().filter_map(|broker| broker.release).peekable();
+        let mut releases = known
+            .brokers
+            .values()
+            .filter_map(|broker| broker.release)
+            .peekable();
         releases.peek().is_some() && releases.all(KafkaRelease::is_tested)
     }
 
-    /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking over its leaderships.
+    /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking
+    /// over its leaderships.
     pub(super) fn note_silence(&self, broker: BrokerId, now: Timestamp, intervals: &PollIntervals) {
         let mut known = self.known();
-        let Some(silent) = known.brokers.get_mut(&broker) else { return };
+        let Some(silent) = known.brokers.get_mut(&broker) else {
+            return;
+        };
         if std::mem::replace(&mut silent.answers, false) {
             known.takeover.broker_lost(now, intervals);
         }
     }
 
-    /// Returns how long routine requests must still wait, because brokers may be taking over leaderships.
+    /// Returns how long routine requests must still wait, because brokers may be taking over
+    /// leaderships.
     pub(super) fn takeover_remaining(&self, now: Timestamp) -> Duration {
         self.known().takeover.remaining(now)
     }
@@ -137,18 +159,34 @@ impl KnownCluster {
 
     /// Returns whether the broker answers pings, and its rate limit has room for a routine request.
     pub(super) fn is_free(&self, broker: BrokerId, now: Timestamp) -> bool {
-        self.known().brokers.get_mut(&broker).is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
+        self.known()
+            .brokers
+            .get_mut(&broker)
+            .is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
     }
 
     /// Returns whether a routine request may be sent now, and counts it.
     pub(super) fn may_ask(&self, broker: BrokerId, now: Timestamp) -> bool {
-        self.known().brokers.get_mut(&broker).is_some_and(|known| known.rate_limiter.try_take_routine(now))
+        self.known()
+            .brokers
+            .get_mut(&broker)
+            .is_some_and(|known| known.rate_limiter.try_take_routine(now))
     }
 
-    /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at `offset`.
-    pub(super) fn candidate_brokers(&self, offset: usize, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
+    /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at
+    /// `offset`.
+    pub(super) fn candidate_brokers(
+        &self,
+        offset: usize,
+        excluded: &BTreeSet<BrokerId>,
+    ) -> Vec<BrokerId> {
         let known = self.known();
-        let brokers = known.brokers.keys().filter(|id| !excluded.contains(id)).copied().collect();
+        let brokers = known
+            .brokers
+            .keys()
+            .filter(|id| !excluded.contains(id))
+            .copied()
+            .collect();
         peer_selector::candidate_brokers(brokers, offset, |id| {
             known.brokers.get(id).is_some_and(|broker| broker.answers)
         })
@@ -160,12 +198,14 @@ impl KnownCluster {
 
     /// Stores the topology, and forgets the brokers that have left the cluster. Returns these.
     ///
-    /// They are neither registered nor in any replica list, and they do not answer. If one of them comes back, the
-    /// metadata contains its address again.
+    /// They are neither registered nor in any replica list, and they do not answer. If one of them
+    /// comes back, the metadata contains its address again.
     pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
         let mut known = self.known();
         known.topology = Some(Arc::clone(topology));
-        let left = known.brokers.extract_if(.., |id, broker| !topology.brokers.contains_key(id) && !broker.answers);
+        let left = known.brokers.extract_if(.., |id, broker| {
+            !topology.brokers.contains_key(id) && !broker.answers
+        });
         left.map(|(id, _)| id).collect()
     }
 
@@ -176,8 +216,12 @@ impl KnownCluster {
 
     /// Returns the topics without `min.insync.replicas` that no earlier call has returned.
     pub(super) fn take_new_topics(&self, topology: &Topology) -> BTreeSet<TopicId> {
-        let lacking: BTreeSet<TopicId> =
-            topology.topics.iter().filter(|(_, topic)| topic.min_isr.is_none()).map(|(id, _)| *id).collect();
+        let lacking: BTreeSet<TopicId> = topology
+            .topics
+            .iter()
+            .filter(|(_, topic)| topic.min_isr.is_none())
+            .map(|(id, _)| *id)
+            .collect();
         let mut known = self.known();
         let new = &lacking - &known.asked_topics;
         known.asked_topics = lacking;
@@ -201,24 +245,42 @@ impl KnownCluster {
         Arc::make_mut(&mut self.known().reassigning).extend(partitions);
     }
 
-    pub(super) fn learn_reassigning(&self, ongoing: &BTreeMap<PartitionId, OngoingReassignment>, now: Timestamp) {
+    pub(super) fn learn_reassigning(
+        &self,
+        ongoing: &BTreeMap<PartitionId, OngoingReassignment>,
+        now: Timestamp,
+    ) {
         let mut known = self.known();
         known.reassigning = Arc::new(ongoing.keys().copied().collect());
-        known.adding.retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
+        known
+            .adding
+            .retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
         let adding = ongoing.iter().filter(|(_, it)| !it.adding.is_empty());
-        known.adding.extend(adding.map(|(id, it)| (*id, (it.clone(), now))));
+        known
+            .adding
+            .extend(adding.map(|(id, it)| (*id, (it.clone(), now))));
     }
 
     /// Returns the partitions that are being reassigned, as far as this topology knows.
     ///
-    /// The controller lists reassignments, and a broker's metadata can be older. It then still shows old and new replicas
-    /// together, or a new replica whose copy was cancelled. A failover would take these for the regular ones, and keep them.
-    pub(super) fn reassigning_in(&self, topology: &Topology, now: Timestamp) -> Arc<BTreeSet<PartitionId>> {
+    /// The controller lists reassignments, and a broker's metadata can be older. It then still
+    /// shows old and new replicas together, or a new replica whose copy was cancelled. A failover
+    /// would take these for the regular ones, and keep them.
+    pub(super) fn reassigning_in(
+        &self,
+        topology: &Topology,
+        now: Timestamp,
+    ) -> Arc<BTreeSet<PartitionId>> {
         let known = self.known();
         let mut reassigning = Arc::clone(&known.reassigning);
-        for (id, (listed, listed_at)) in known.adding.iter().filter(|(id, _)| !known.reassigning.contains(id)) {
+        for (id, (listed, listed_at)) in known
+            .adding
+            .iter()
+            .filter(|(id, _)| !known.reassigning.contains(id))
+        {
             let is_outdated = topology.partitions.get(id).is_some_and(|shown| {
-                let has_ended = listed.removing.is_empty() && listed.adding.iter().all(|new| shown.isr.contains(new));
+                let has_ended = listed.removing.is_empty()
+                    && listed.adding.iter().all(|new| shown.isr.contains(new));
                 has_same_brokers(&shown.replicas, &listed.replicas) && !has_ended
             });
             if is_outdated && now.since(*listed_at) < METADATA_DELAY_MAX {
@@ -252,7 +314,11 @@ impl Wakeup {
     pub(super) async fn notified(&self) {
         poll_fn(|context| {
             self.waker.register(context.waker());
-            if self.is_wanted.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+            if self.is_wanted.swap(false, Ordering::AcqRel) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }

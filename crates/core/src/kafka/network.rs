@@ -1,4 +1,5 @@
-//! What the code in this module needs from its surroundings: connections to brokers, the time, and tasks.
+//! What the code in this module needs from its surroundings: connections to brokers, the time, and
+//! tasks.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tanist_model::ids::{BrokerId, Term};
 use tanist_model::observation::{Fact, ProbeError};
 use tanist_model::time::Timestamp;
 
-/// One node's way to the brokers. Production opens TCP connections, and the simulator asks its model of a cluster.
+/// One node's way to the brokers. Production opens TCP connections, and the simulator asks its
+/// model of a cluster.
 pub trait Network: Send + Sync + 'static {
     /// Dropping it closes the connection.
     type Connection: Send + Sync;
@@ -33,9 +35,9 @@ pub trait Network: Send + Sync + 'static {
 
     /// Sends a request and waits for the reply.
     ///
-    /// Requests are written in the order in which their futures are first polled, without waiting for earlier replies. If
-    /// there is no reply in time, the connection takes no more requests, even if the caller has stopped waiting. It closes
-    /// when no other request waits on it.
+    /// Requests are written in the order in which their futures are first polled, without waiting
+    /// for earlier replies. If there is no reply in time, the connection takes no more requests,
+    /// even if the caller has stopped waiting. It closes when no other request waits on it.
     fn call(
         &self,
         connection: &Self::Connection,
@@ -69,7 +71,8 @@ pub enum Peer {
     Bootstrap(usize),
 }
 
-/// What a connection is for. Kafka serves one request per connection at a time, so a slow request would delay the others.
+/// What a connection is for. Kafka serves one request per connection at a time, so a slow request
+/// would delay the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     Pings,
@@ -103,7 +106,8 @@ pub struct Pong {
 #[error("{message}")]
 pub struct CallError {
     pub cause: Cause,
-    /// If so, a change may have taken effect: read the state back, and do not send the request again.
+    /// If so, a change may have taken effect: read the state back, and do not send the request
+    /// again.
     pub may_have_arrived: bool,
     pub message: String,
 }
@@ -124,11 +128,19 @@ pub enum Cause {
 
 impl CallError {
     pub fn not_sent(cause: Cause, message: String) -> Self {
-        Self { cause, may_have_arrived: false, message }
+        Self {
+            cause,
+            may_have_arrived: false,
+            message,
+        }
     }
 
     pub fn sent(cause: Cause, message: String) -> Self {
-        Self { cause, may_have_arrived: true, message }
+        Self {
+            cause,
+            may_have_arrived: true,
+            message,
+        }
     }
 }
 

@@ -15,16 +15,23 @@ pub(super) struct PeerSelector<T> {
 
 impl<T> Default for PeerSelector<T> {
     fn default() -> Self {
-        Self { last_served: None, unresponsive: Vec::new() }
+        Self {
+            last_served: None,
+            unresponsive: Vec::new(),
+        }
     }
 }
 
 impl<T: Clone + PartialEq> PeerSelector<T> {
-    /// Sorts the peers: first those that answer requests, then those in `responding`, which have just answered a probe,
-    /// then the one that carried out the last change.
+    /// Sorts the peers: first those that answer requests, then those in `responding`, which have
+    /// just answered a probe, then the one that carried out the last change.
     pub(super) fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
         peers.sort_by_key(|peer| {
-            (self.unresponsive.contains(peer), !responding.contains(peer), self.last_served.as_ref() != Some(peer))
+            (
+                self.unresponsive.contains(peer),
+                !responding.contains(peer),
+                self.last_served.as_ref() != Some(peer),
+            )
         });
         peers
     }
@@ -50,7 +57,11 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
 }
 
 /// Returns the brokers to query, starting at a position in the list. Those that answer come first.
-pub(super) fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T) -> bool) -> Vec<T> {
+pub(super) fn candidate_brokers<T>(
+    mut peers: Vec<T>,
+    start: usize,
+    answers: impl Fn(&T) -> bool,
+) -> Vec<T> {
     let length = peers.len();
     peers.rotate_left(start.checked_rem(length).unwrap_or(0));
     peers.sort_by_key(|peer| !answers(peer));
@@ -69,25 +80,39 @@ mod tests {
     #[test]
     fn last_successful_broker_is_asked_first_and_silent_one_last() {
         let order = |last_served, silent: &[i32]| {
-            PeerSelector { last_served, unresponsive: silent.to_vec() }.by_preference(vec![1, 2, 3], &[])
+            PeerSelector {
+                last_served,
+                unresponsive: silent.to_vec(),
+            }
+            .by_preference(vec![1, 2, 3], &[])
         };
         assert_eq!(order(None, &[]), [1, 2, 3]);
         assert_eq!(order(Some(2), &[]), [2, 1, 3]);
         assert_eq!(order(None, &[1]), [2, 3, 1]);
         assert_eq!(order(None, &[1, 2]), [3, 1, 2]);
         assert_eq!(order(Some(3), &[1]), [3, 2, 1]);
-        assert_eq!(order(Some(4), &[5]), [1, 2, 3], "unknown peers are not added");
+        assert_eq!(
+            order(Some(4), &[5]),
+            [1, 2, 3],
+            "unknown peers are not added"
+        );
     }
 
     #[test]
     fn broker_that_answered_a_probe_is_asked_first() {
-        let selector = PeerSelector { last_served: Some(1), unresponsive: vec![2] };
+        let selector = PeerSelector {
+            last_served: Some(1),
+            unresponsive: vec![2],
+        };
         assert_eq!(
             selector.by_preference(vec![1, 2, 3, 4], &[2, 3, 4]),
             [3, 4, 1, 2],
             "an answered probe does not prove that changes work"
         );
-        assert_eq!(selector.by_preference(vec![1, 2, 3, 4], &[1, 4]), [1, 4, 3, 2]);
+        assert_eq!(
+            selector.by_preference(vec![1, 2, 3, 4], &[1, 4]),
+            [1, 4, 3, 2]
+        );
     }
 
     #[test]
@@ -107,13 +132,25 @@ mod tests {
     fn unanswered_query_goes_to_other_brokers() {
         let queried = |attempt, silent: &[i32]| {
             let mut order =
-                candidate_brokers(vec![1, 2, 3, 4, 5], rotation_offset(attempt), |peer| !silent.contains(peer));
+                candidate_brokers(vec![1, 2, 3, 4, 5], rotation_offset(attempt), |peer| {
+                    !silent.contains(peer)
+                });
             order.truncate(BROKERS_PER_QUERY);
             order
         };
-        assert_eq!([0, 1, 2].map(|attempt| queried(attempt, &[])), [[1, 2], [3, 4], [5, 1]]);
-        assert_eq!([0, 1, 2].map(|attempt| queried(attempt, &[4])), [[1, 2], [3, 5], [5, 1]]);
-        assert_eq!(queried(1, &[1, 2, 3, 4, 5]), [3, 4], "silent brokers are asked if no other is left");
+        assert_eq!(
+            [0, 1, 2].map(|attempt| queried(attempt, &[])),
+            [[1, 2], [3, 4], [5, 1]]
+        );
+        assert_eq!(
+            [0, 1, 2].map(|attempt| queried(attempt, &[4])),
+            [[1, 2], [3, 5], [5, 1]]
+        );
+        assert_eq!(
+            queried(1, &[1, 2, 3, 4, 5]),
+            [3, 4],
+            "silent brokers are asked if no other is left"
+        );
         assert!(candidate_brokers(Vec::<i32>::new(), rotation_offset(1), |_| true).is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! The last check before a step is sent: which brokers to ask, which partitions can still be changed, and what was
-//! done.
+//! The last check before a step is sent: which brokers to ask, which partitions can still be
+//! changed, and what was done.
 
 use std::collections::BTreeSet;
 
@@ -31,43 +31,73 @@ pub struct PreflightResult {
 impl ReadyPartition {
     /// Returns the changes that take a failed broker out of the ISR. Kafka applies them together.
     ///
-    /// The first one removes the broker from the replicas, which also elects the new leader. The others add it again, in
-    /// two different orders. Kafka ignores the order that it has already, so one of them always takes effect, even if
-    /// Tanist has read outdated metadata or repeats the request.
+    /// The first one removes the broker from the replicas, which also elects the new leader. The
+    /// others add it again, in two different orders. Kafka ignores the order that it has already,
+    /// so one of them always takes effect, even if Tanist has read outdated metadata or repeats the
+    /// request.
     pub fn without(&self, failed: BrokerId) -> [Reassignment; 3] {
-        let followers = self.replicas.iter().copied().filter(|broker| ![failed, self.new_leader].contains(broker));
+        let followers = self
+            .replicas
+            .iter()
+            .copied()
+            .filter(|broker| ![failed, self.new_leader].contains(broker));
         let others = std::iter::once(self.new_leader).chain(followers).collect();
-        let lists = [others, second_order(&self.replicas, failed), self.replicas.clone()];
-        lists.map(|replicas| Reassignment { partition: self.id, replicas: Some(replicas) })
+        let lists = [
+            others,
+            second_order(&self.replicas, failed),
+            self.replicas.clone(),
+        ];
+        lists.map(|replicas| Reassignment {
+            partition: self.id,
+            replicas: Some(replicas),
+        })
     }
 }
 
-/// Returns the other order of the replicas that the request contains. They have it afterwards if Kafka had the new order
-/// already. If there are at least three replicas, the failed one does not come first.
+/// Returns the other order of the replicas that the request contains. They have it afterwards if
+/// Kafka had the new order already. If there are at least three replicas, the failed one does not
+/// come first.
 pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
-    let by = if 2 < replicas.len() && replicas.get(1) == Some(&failed) { 2 } else { 1 };
+    let by = if 2 < replicas.len() && replicas.get(1) == Some(&failed) {
+        2
+    } else {
+        1
+    };
     let (end, begin) = replicas.split_at(by.min(replicas.len()));
     [begin, end].concat()
 }
 
-/// Returns brokers that should not receive the request: the failed broker, or leaders that the action replaces.
+/// Returns brokers that should not receive the request: the failed broker, or leaders that the
+/// action replaces.
 pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
     if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker } = action {
         return BTreeSet::from([*broker]);
     }
     let moves = action.moves();
     let leads_after = |broker: BrokerId| moves.iter().any(|moved| moved.new_leader == broker);
-    moves.iter().filter_map(|moved| moved.leader).filter(|leader| !leads_after(*leader)).collect()
+    moves
+        .iter()
+        .filter_map(|moved| moved.leader)
+        .filter(|leader| !leads_after(*leader))
+        .collect()
 }
 
 /// Combines the results for all partitions into the status of a step that was sent.
 pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)]) -> StepStatus {
     let reasons: BTreeSet<StepRefusal> = skipped.iter().map(|(reason, _)| *reason).collect();
-    let partitions =
-        |reason: StepRefusal| skipped.iter().filter(|(other, _)| *other == reason).map(|(_, id)| *id).collect();
+    let partitions = |reason: StepRefusal| {
+        skipped
+            .iter()
+            .filter(|(other, _)| *other == reason)
+            .map(|(_, id)| *id)
+            .collect()
+    };
     StepStatus::Done {
         applied: done.iter().copied().collect(),
-        refused: reasons.into_iter().map(|reason| (reason, partitions(reason))).collect(),
+        refused: reasons
+            .into_iter()
+            .map(|reason| (reason, partitions(reason)))
+            .collect(),
     }
 }
 
@@ -77,7 +107,10 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
     for moved in action.moves() {
         for id in moved.partitions.iter() {
             // Requests need the topic's name, so partitions without one cannot be changed.
-            let found = fresh.partitions.get(&id).filter(|_| fresh.topics.contains_key(&id.topic));
+            let found = fresh
+                .partitions
+                .get(&id)
+                .filter(|_| fresh.topics.contains_key(&id.topic));
             let Some(partition) = found else {
                 result.skipped.push((StepRefusal::Stale, id));
                 continue;
@@ -87,7 +120,12 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
                 MoveStatus::Ready { is_ordered } => {
                     let (replicas, new_leader) = (moved.new_replicas.clone(), moved.new_leader);
-                    result.ready.push(ReadyPartition { id, replicas, new_leader, is_ordered });
+                    result.ready.push(ReadyPartition {
+                        id,
+                        replicas,
+                        new_leader,
+                        is_ordered,
+                    });
                 }
             }
         }
@@ -110,18 +148,22 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
     if is_ordered && moved.is_elected_in(partition) {
         return MoveStatus::AlreadyDone;
     }
-    // If the ISR is empty, an ELR member can lead. Metadata does not show the ELR, so the controller decides. It
-    // returns error 80 if the new leader is not eligible.
+    // If the ISR is empty, an ELR member can lead. Metadata does not show the ELR, so the
+    // controller decides. It returns error 80 if the new leader is not eligible.
     let is_clean = partition.isr.contains(&moved.new_leader) || partition.isr.is_empty();
     let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
         && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
-    // Kafka would drop the broker from the replicas if their order stayed the same. And if the request arrived late, it would
-    // drop each replica that is out of sync now.
+    // Kafka would drop the broker from the replicas if their order stayed the same. And if the
+    // request arrived late, it would drop each replica that is out of sync now.
     let is_possible = match action {
         Action::RemoveFromIsr { .. } => partition.is_fully_in_sync() && !is_ordered,
         _ => true,
     };
-    if is_as_planned && is_clean && is_possible { MoveStatus::Ready { is_ordered } } else { MoveStatus::Changed }
+    if is_as_planned && is_clean && is_possible {
+        MoveStatus::Ready { is_ordered }
+    } else {
+        MoveStatus::Changed
+    }
 }
 
 #[cfg(test)]
@@ -133,7 +175,14 @@ mod tests {
     fn cluster(replicas: [i32; 3], isr: &[i32], leader: i32, epoch: i32) -> Topology {
         let topic = TopicId([1; 16]);
         let mut topology = Topology::default();
-        topology.topics.insert(topic, Topic { name: "orders".to_owned(), internal: false, min_isr: None });
+        topology.topics.insert(
+            topic,
+            Topic {
+                name: "orders".to_owned(),
+                internal: false,
+                min_isr: None,
+            },
+        );
         let partition = Partition {
             leader: (0 < leader).then_some(BrokerId(leader)),
             leader_epoch: LeaderEpoch(epoch),
@@ -142,12 +191,17 @@ mod tests {
             elr: std::collections::BTreeSet::new(),
             reassigning: false,
         };
-        topology.partitions.insert(PartitionId { topic, number: 0 }, partition);
+        topology
+            .partitions
+            .insert(PartitionId { topic, number: 0 }, partition);
         topology
     }
 
     fn check(removed: Option<i32>, fresh: &Topology) -> String {
-        let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+        let id = PartitionId {
+            topic: TopicId([1; 16]),
+            number: 0,
+        };
         let moves = vec![Move {
             partitions: [id].into_iter().collect(),
             leader: Some(BrokerId(1)),
@@ -157,11 +211,18 @@ mod tests {
             new_leader: BrokerId(2),
         }];
         let action = match removed {
-            Some(broker) => Action::RemoveFromIsr { broker: BrokerId(broker), moves },
+            Some(broker) => Action::RemoveFromIsr {
+                broker: BrokerId(broker),
+                moves,
+            },
             None => Action::ReorderAndElect { moves },
         };
         let result = classify_moves(&action, fresh);
-        match (result.ready.as_slice(), result.already_done.len(), result.skipped.len()) {
+        match (
+            result.ready.as_slice(),
+            result.already_done.len(),
+            result.skipped.len(),
+        ) {
             ([ready], 0, 0) if ready.is_ordered => "elect".to_owned(),
             ([_], 0, 0) => "reorder".to_owned(),
             ([], 1, 0) => "already done".to_owned(),
@@ -172,36 +233,72 @@ mod tests {
 
     #[test]
     fn partition_as_planned_is_ready() {
-        assert_eq!(check(None, &cluster([1, 2, 3], &[1, 2, 3], 1, 5)), "reorder");
+        assert_eq!(
+            check(None, &cluster([1, 2, 3], &[1, 2, 3], 1, 5)),
+            "reorder"
+        );
         assert_eq!(check(None, &cluster([1, 2, 3], &[2], -1, 6)), "reorder");
         assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 1, 5)), "elect");
-        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[1, 2, 3], 1, 5)), "reorder");
+        assert_eq!(
+            check(Some(1), &cluster([1, 2, 3], &[1, 2, 3], 1, 5)),
+            "reorder"
+        );
     }
 
     #[test]
     fn partition_with_the_new_leader_is_done() {
-        assert_eq!(check(None, &cluster([2, 1, 3], &[2, 3], 2, 6)), "already done");
-        assert_eq!(check(Some(1), &cluster([2, 1, 3], &[2, 3], 2, 6)), "already done");
+        assert_eq!(
+            check(None, &cluster([2, 1, 3], &[2, 3], 2, 6)),
+            "already done"
+        );
+        assert_eq!(
+            check(Some(1), &cluster([2, 1, 3], &[2, 3], 2, 6)),
+            "already done"
+        );
     }
 
     #[test]
     fn partition_changed_by_others_is_skipped() {
         for removed in [None, Some(1)] {
-            assert_eq!(check(removed, &cluster([1, 2, 4], &[1, 2], 1, 5)), "changed");
-            assert_eq!(check(removed, &cluster([1, 2, 3], &[1, 2, 3], 3, 6)), "changed");
-            assert_eq!(check(removed, &cluster([1, 2, 3], &[1, 3], 1, 5)), "changed");
+            assert_eq!(
+                check(removed, &cluster([1, 2, 4], &[1, 2], 1, 5)),
+                "changed"
+            );
+            assert_eq!(
+                check(removed, &cluster([1, 2, 3], &[1, 2, 3], 3, 6)),
+                "changed"
+            );
+            assert_eq!(
+                check(removed, &cluster([1, 2, 3], &[1, 3], 1, 5)),
+                "changed"
+            );
             assert_eq!(check(removed, &Topology::default()), "changed");
         }
-        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[2, 3], 2, 6)), "changed", "Kafka has fenced the broker");
-        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[1, 2], 1, 5)), "changed", "b3 has left the ISR");
-        assert_eq!(check(Some(1), &cluster([2, 1, 3], &[1, 2, 3], 1, 5)), "changed", "the order would stay the same");
+        assert_eq!(
+            check(Some(1), &cluster([1, 2, 3], &[2, 3], 2, 6)),
+            "changed",
+            "Kafka has fenced the broker"
+        );
+        assert_eq!(
+            check(Some(1), &cluster([1, 2, 3], &[1, 2], 1, 5)),
+            "changed",
+            "b3 has left the ISR"
+        );
+        assert_eq!(
+            check(Some(1), &cluster([2, 1, 3], &[1, 2, 3], 1, 5)),
+            "changed",
+            "the order would stay the same"
+        );
     }
 
     #[test]
     fn metadata_older_than_the_plan_is_skipped() {
-        // During a failback, the state before the plan looks like the new state. A broker that was stopped may return
-        // it.
-        assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 4)), "changed");
+        // During a failback, the state before the plan looks like the new state. A broker that was
+        // stopped may return it.
+        assert_eq!(
+            check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 4)),
+            "changed"
+        );
         assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 5)), "elect");
     }
 
@@ -209,10 +306,20 @@ mod tests {
     fn removal_names_the_other_replicas_and_then_all_in_two_orders() {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let check = |replicas: &[i32], expected: [&[i32]; 3]| {
-            let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+            let id = PartitionId {
+                topic: TopicId([1; 16]),
+                number: 0,
+            };
             let (replicas, new_leader) = (ids(replicas), BrokerId(3));
-            let ready = ReadyPartition { id, replicas, new_leader, is_ordered: false };
-            let lists = ready.without(BrokerId(1)).map(|change| change.replicas.unwrap());
+            let ready = ReadyPartition {
+                id,
+                replicas,
+                new_leader,
+                is_ordered: false,
+            };
+            let lists = ready
+                .without(BrokerId(1))
+                .map(|change| change.replicas.unwrap());
             assert_eq!(lists, expected.map(ids));
         };
         check(&[3, 1], [&[3], &[1, 3], &[3, 1]]);

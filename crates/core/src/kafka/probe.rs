@@ -1,6 +1,8 @@
-//! The probes. They read the cluster, and report what they observe or why they cannot observe something.
+//! The probes. They read the cluster, and report what they observe or why they cannot observe
+//! something.
 //!
-//! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does not delay the others.
+//! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does
+//! not delay the others.
 
 mod metadata_lag;
 mod pings;
@@ -33,17 +35,30 @@ impl<N: Network> Client<N> {
     /// Starts an extra probe at once.
     pub fn probe_now(self: &Arc<Self>, request: ProbeRequest) {
         match request {
-            ProbeRequest::Ping(broker) => self.known.ping_wanted(broker).iter().for_each(|wanted| wanted.notify()),
+            ProbeRequest::Ping(broker) => self
+                .known
+                .ping_wanted(broker)
+                .iter()
+                .for_each(|wanted| wanted.notify()),
             ProbeRequest::Quorum { excluded } => self.spawn(async move |client| {
-                client.probe_metadata_lag(client.known.candidate_brokers(0, &excluded)).await;
+                client
+                    .probe_metadata_lag(client.known.candidate_brokers(0, &excluded))
+                    .await;
             }),
             ProbeRequest::Topology { excluded, attempt } => {
-                let brokers = self.known.candidate_brokers(rotation_offset(attempt), &excluded);
+                let brokers = self
+                    .known
+                    .candidate_brokers(rotation_offset(attempt), &excluded);
                 self.spawn(|client| client.probe_topology(brokers.clone()));
                 self.spawn(|client| client.probe_reassignments(brokers));
             }
             ProbeRequest::Reassignments { excluded, turn } => {
-                let broker = self.known.candidate_brokers(turn, &excluded).into_iter().take(1).collect();
+                let broker = self
+                    .known
+                    .candidate_brokers(turn, &excluded)
+                    .into_iter()
+                    .take(1)
+                    .collect();
                 self.spawn(|client| client.probe_reassignments(broker));
             }
             ProbeRequest::Sample(partitions) => {
@@ -51,10 +66,13 @@ impl<N: Network> Client<N> {
                     self.spawn(async move |client| client.probe_sample(broker, partitions).await);
                 }
             }
-            ProbeRequest::Forwarding(broker) => self.spawn(async move |client| client.probe_forwarding(broker).await),
-            ProbeRequest::Offsets { excluded, partitions } => {
-                self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions))
+            ProbeRequest::Forwarding(broker) => {
+                self.spawn(async move |client| client.probe_forwarding(broker).await)
             }
+            ProbeRequest::Offsets {
+                excluded,
+                partitions,
+            } => self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions)),
         }
     }
 
@@ -64,7 +82,9 @@ impl<N: Network> Client<N> {
             self.spawn(|client| Abortable::new(client.watch_pings(broker), pings));
             self.spawn(|client| Abortable::new(client.watch_log_ends(broker), log_ends));
             self.spawn(|client| Abortable::new(client.watch_log_dirs(broker), log_dirs));
-            self.spawn(|client| Abortable::new(client.watch_new_connections(broker), new_connections));
+            self.spawn(|client| {
+                Abortable::new(client.watch_new_connections(broker), new_connections)
+            });
         }
     }
 
@@ -73,7 +93,13 @@ impl<N: Network> Client<N> {
     }
 
     async fn report_error(&self, broker: Option<BrokerId>, probe: ProbeKind, error: ProbeError) {
-        self.network.report(Fact::Unavailable { broker, probe, error }).await;
+        self.network
+            .report(Fact::Unavailable {
+                broker,
+                probe,
+                error,
+            })
+            .await;
     }
 
     /// Waits while brokers may be taking over leaderships.
@@ -86,7 +112,9 @@ impl<N: Network> Client<N> {
 
     /// Waits until `interval` has passed since `began`.
     async fn wait_for_next(&self, began: Timestamp, interval: Duration) {
-        self.network.sleep(interval.saturating_sub(self.network.now().since(began))).await;
+        self.network
+            .sleep(interval.saturating_sub(self.network.now().since(began)))
+            .await;
     }
 }
 

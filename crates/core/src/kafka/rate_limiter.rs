@@ -1,6 +1,7 @@
 //! Limits how many requests this node sends to one broker, with a token bucket.
 //!
-//! Pings and extra probes are always sent, and use up tokens. Regular probes wait if few tokens are left.
+//! Pings and extra probes are always sent, and use up tokens. Regular probes wait if few tokens are
+//! left.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ const REQUESTS_PER_SECOND: u32 = 8;
 const RESERVED: Duration = TOKEN.saturating_mul(2);
 /// The time after which the bucket gets one more token.
 const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64);
-/// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would use up the tokens.
+/// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would
+/// use up the tokens.
 pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
 const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
 
@@ -27,7 +29,10 @@ pub(super) struct RateLimiter {
 impl RateLimiter {
     /// Starts with a full bucket.
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { saved_time: FULL, refilled_at: now }
+        Self {
+            saved_time: FULL,
+            refilled_at: now,
+        }
     }
 
     /// Counts a request that is sent in any case.
@@ -52,7 +57,10 @@ impl RateLimiter {
     }
 
     fn refill(&mut self, now: Timestamp) {
-        self.saved_time = self.saved_time.saturating_add(now.since(self.refilled_at)).min(FULL);
+        self.saved_time = self
+            .saved_time
+            .saturating_add(now.since(self.refilled_at))
+            .min(FULL);
         self.refilled_at = now;
     }
 }
@@ -74,10 +82,17 @@ mod tests {
                 sent += 1;
             }
             if tick % 2 == 0 {
-                if limiter.try_take_routine(now) { sent += 1 } else { held += 1 }
+                if limiter.try_take_routine(now) {
+                    sent += 1
+                } else {
+                    held += 1
+                }
             }
         }
-        assert!((150..=20 * 8 + 8).contains(&sent), "{sent} sent, {held} held");
+        assert!(
+            (150..=20 * 8 + 8).contains(&sent),
+            "{sent} sent, {held} held"
+        );
         assert!(0 < held);
     }
 

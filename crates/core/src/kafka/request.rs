@@ -1,6 +1,7 @@
 //! The requests that Tanist sends to Kafka, and the replies.
 //!
-//! They use the types of `tanist_model`. The network converts topic names, addresses and API versions.
+//! They use the types of `tanist_model`. The network converts topic names, addresses and API
+//! versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +18,14 @@ use tanist_model::topology::{BrokerState, Topology};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     Ping,
-    /// Reads all brokers and topics, with the eligible leader replicas. It is slower than [`Self::Metadata`].
+    /// Reads all brokers and topics, with the eligible leader replicas. It is slower than
+    /// [`Self::Metadata`].
     Topology,
-    /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the active controller.
+    /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the
+    /// active controller.
     Quorum,
-    /// Reads the log ends of the broker's replicas, and the high watermarks of partitions that it leads.
+    /// Reads the log ends of the broker's replicas, and the high watermarks of partitions that it
+    /// leads.
     Offsets {
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
@@ -30,22 +34,23 @@ pub enum Request {
     /// Reads the throttles of the broker, and its settings that people can change.
     BrokerSettings,
     TopicSettings(BTreeSet<TopicId>),
-    /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the metadata, which may
-    /// be outdated.
+    /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the
+    /// metadata, which may be outdated.
     Metadata(BTreeSet<TopicId>),
     DescribeCluster,
     ListReassignments,
-    /// Changes replica lists. If a partition occurs several times, Kafka computes all changes from the present state and
-    /// commits them together.
+    /// Changes replica lists. If a partition occurs several times, Kafka computes all changes from
+    /// the present state and commits them together.
     Reassign {
         reassignments: Vec<Reassignment>,
         factor_change: ReplicationFactorChange,
     },
     /// Asks whether Kafka accepts a broker in a list of replicas, and changes nothing.
     ///
-    /// It is a reassignment to this broker alone, with [`ReplicationFactorChange::Forbidden`], so the partition must have
-    /// several replicas. Kafka answers `InvalidReplicaAssignment` if the broker is cordoned or not registered, and otherwise
-    /// `InvalidReplicationFactor`. Kafka before 4.1 would carry it out, so there it fails as unsupported, without being sent.
+    /// It is a reassignment to this broker alone, with [`ReplicationFactorChange::Forbidden`], so
+    /// the partition must have several replicas. Kafka answers `InvalidReplicaAssignment` if the
+    /// broker is cordoned or not registered, and otherwise `InvalidReplicationFactor`. Kafka before
+    /// 4.1 would carry it out, so there it fails as unsupported, without being sent.
     CheckReplica {
         partition: PartitionId,
         broker: BrokerId,
@@ -103,7 +108,8 @@ pub enum ReplicationFactorChange {
 pub enum ElectionKind {
     /// Elects the first replica in the list if it is in sync.
     Preferred,
-    /// Elects a replica that is not in sync, if the partition has no leader. May lose acknowledged records.
+    /// Elects a replica that is not in sync, if the partition has no leader. May lose acknowledged
+    /// records.
     Unclean,
 }
 
@@ -124,8 +130,8 @@ pub enum Reply {
         includes_fenced: bool,
     },
     Reassignments(BTreeMap<PartitionId, OngoingReassignment>),
-    /// The error of each partition, or `None` if the request succeeded for it. A partition that occurred several times has an
-    /// error if one of its changes failed.
+    /// The error of each partition, or `None` if the request succeeded for it. A partition that
+    /// occurred several times has an error if one of its changes failed.
     PartitionResults(BTreeMap<PartitionId, Option<ResponseError>>),
     /// The error of each topic or broker, or `None` if its settings were changed.
     SettingResults(BTreeMap<SettingOwner, Option<ResponseError>>),

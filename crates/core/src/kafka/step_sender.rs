@@ -1,9 +1,9 @@
-//! Sends changes to Kafka. No other code does. It reads the affected partitions again before each change and never
-//! sends a change twice (decision 5).
+//! Sends changes to Kafka. No other code does. It reads the affected partitions again before each
+//! change and never sends a change twice (decision 5).
 //!
-//! The actuator does not decide: the intent was committed before. Kafka's reassignments and elections do not check an
-//! expected state, so a delayed request still takes effect. The actuator therefore sends nothing after the step has
-//! expired or the Raft term has changed (invariant 2).
+//! The actuator does not decide: the intent was committed before. Kafka's reassignments and
+//! elections do not check an expected state, so a delayed request still takes effect. The actuator
+//! therefore sends nothing after the step has expired or the Raft term has changed (invariant 2).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,11 +18,15 @@ use super::client::Client;
 use super::is_denial;
 use super::network::{CallError, Cause, Network, Purpose};
 use super::peer_selector::PeerSelector;
-use super::preflight::{PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, step_status};
-use super::request::{ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
+use super::preflight::{
+    PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, step_status,
+};
+use super::request::{
+    ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
+};
 use super::timing::{
-    BROKERS_PER_QUERY, CONNECT_TIMEOUT, HEDGE_AFTER, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT, RECHECK_TIMEOUT,
-    RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN,
+    BROKERS_PER_QUERY, CONNECT_TIMEOUT, HEDGE_AFTER, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT,
+    RECHECK_TIMEOUT, RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN,
 };
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
@@ -83,8 +87,8 @@ pub struct StepSender<N: Network> {
     selector: Mutex<PeerSelector<BrokerId>>,
 }
 
-/// The permission to send the requests of one step. Another node can become leader between them, so this is checked
-/// before each request.
+/// The permission to send the requests of one step. Another node can become leader between them, so
+/// this is checked before each request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SendLease {
     term: Term,
@@ -96,7 +100,8 @@ pub(super) struct SendLease {
 pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
-    /// Those that have just answered. They are asked first, because a stopped process still accepts connections.
+    /// Those that have just answered. They are asked first, because a stopped process still accepts
+    /// connections.
     responsive: Vec<BrokerId>,
 }
 
@@ -108,12 +113,19 @@ pub(super) struct Responder<C> {
 
 impl<N: Network> StepSender<N> {
     pub fn new(client: Arc<Client<N>>) -> Self {
-        Self { client, selector: Mutex::default() }
+        Self {
+            client,
+            selector: Mutex::default(),
+        }
     }
 
     /// Returns the known brokers except these.
     fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
-        self.client.brokers().into_iter().filter(|broker| !excluded.contains(broker)).collect()
+        self.client
+            .brokers()
+            .into_iter()
+            .filter(|broker| !excluded.contains(broker))
+            .collect()
     }
 
     pub(super) fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
@@ -121,44 +133,75 @@ impl<N: Network> StepSender<N> {
         self.selector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens missing connections every few seconds, so that the next step starts without delay. Never returns.
+    /// Opens missing connections every few seconds, so that the next step starts without delay.
+    /// Never returns.
     pub async fn keep_connected(&self) {
         loop {
             let brokers = self.client.brokers();
             // A broker that cannot be reached now is tried again when it is needed.
-            join_all(brokers.iter().map(|broker| self.client.connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)))
-                .await;
-            let pause = if brokers.is_empty() { self.client.intervals.ping } else { RECONNECT_INTERVAL };
+            join_all(brokers.iter().map(|broker| {
+                self.client
+                    .connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)
+            }))
+            .await;
+            let pause = if brokers.is_empty() {
+                self.client.intervals.ping
+            } else {
+                RECONNECT_INTERVAL
+            };
             self.client.network.sleep(pause).await;
         }
     }
 
-    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
+    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after
+    /// the term has ended.
     pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
-        let lease = SendLease { term, until: self.client.network.now().plus(within) };
+        let lease = SendLease {
+            term,
+            until: self.client.network.now().plus(within),
+        };
         let mut open_request = None;
         let result = match &step.action {
-            Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
+            Action::RemoveFromIsr { .. }
+            | Action::ReorderAndElect { .. }
+            | Action::ElectPreferred { .. } => {
                 self.move_leaders(step, lease, &mut open_request).await
             }
             Action::Unregister { broker } => self.unregister(*broker, lease).await,
             // A node with that command runs it itself, and does not pass the step on.
-            Action::Isolate { .. } => {
-                Err(ApplyError::Refused(StepRefusal::CommandFailed, "this node has no isolate.command".to_owned()))
-            }
+            Action::Isolate { .. } => Err(ApplyError::Refused(
+                StepRefusal::CommandFailed,
+                "this node has no isolate.command".to_owned(),
+            )),
             Action::Change(change) => self.carry_out(change, lease).await,
         };
-        Applied { result, open_request }
+        Applied {
+            result,
+            open_request,
+        }
     }
 
-    /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because the controller
-    /// repeats the read-back at once.
+    /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because
+    /// the controller repeats the read-back at once.
     pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
         // If only one broker is left, its answer must be enough.
         let topologies_wanted = self.brokers(excluded).len().clamp(1, 2);
-        let answers = self.read_metadata(excluded, &BTreeSet::new(), topologies_wanted, READ_BACK_TIMEOUT).await;
-        let topologies = answers.into_iter().map(|(_, topology)| Arc::unwrap_or_clone(topology)).collect();
-        let result = ReadBackResult { topologies, topologies_wanted };
+        let answers = self
+            .read_metadata(
+                excluded,
+                &BTreeSet::new(),
+                topologies_wanted,
+                READ_BACK_TIMEOUT,
+            )
+            .await;
+        let topologies = answers
+            .into_iter()
+            .map(|(_, topology)| Arc::unwrap_or_clone(topology))
+            .collect();
+        let result = ReadBackResult {
+            topologies,
+            topologies_wanted,
+        };
         if !result.is_complete() {
             self.client.network.sleep(READ_BACK_RETRY_DELAY).await;
         }
@@ -171,57 +214,101 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
         open_request: &mut Option<OpenRequest>,
     ) -> Result<StepStatus, ApplyError> {
-        let topics = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).map(|id| id.topic).collect();
-        let mut preference = PeerPreference { excluded: brokers_to_avoid(&step.action), responsive: Vec::new() };
-        // The plan's metadata can be seconds old. So the partitions are read again, and those that have changed are
-        // left to the next plan, for example if the new leader has left the ISR (invariant 7). They can still change
-        // before Kafka runs the request. Kafka then refuses to elect a replica that is not eligible, but a fast
-        // failover can cost a replica (decision 4). `fast_failover.rs` limits that risk.
+        let topics = step
+            .action
+            .moves()
+            .iter()
+            .flat_map(|moved| moved.partitions.iter())
+            .map(|id| id.topic)
+            .collect();
+        let mut preference = PeerPreference {
+            excluded: brokers_to_avoid(&step.action),
+            responsive: Vec::new(),
+        };
+        // The plan's metadata can be seconds old. So the partitions are read again, and those that
+        // have changed are left to the next plan, for example if the new leader has left the ISR
+        // (invariant 7). They can still change before Kafka runs the request. Kafka then refuses to
+        // elect a replica that is not eligible, but a fast failover can cost a replica (decision
+        // 4). `fast_failover.rs` limits that risk.
         let answers = self.read_again(&topics, &mut preference, lease).await?;
         let topology = merge(&answers)?;
-        let PreflightResult { mut ready, already_done: mut done, mut skipped } =
-            classify_moves(&step.action, &topology);
+        let PreflightResult {
+            mut ready,
+            already_done: mut done,
+            mut skipped,
+        } = classify_moves(&step.action, &topology);
         if matches!(step.action, Action::RemoveFromIsr { .. }) {
-            // The request sets whole lists of replicas, whatever lists Kafka has by then. A request that is built from
-            // an outdated list can undo a finished reassignment. It can also leave replicas in their places, which can
-            // halt Kafka's controller (`docs/kafka-behaviour.md`). So a partition is left out if the brokers disagree.
+            // The request sets whole lists of replicas, whatever lists Kafka has by then. A request
+            // that is built from an outdated list can undo a finished reassignment. It can also
+            // leave replicas in their places, which can halt Kafka's controller
+            // (`docs/kafka-behaviour.md`). So a partition is left out if the brokers disagree.
             let has_other_list = |partition: &&ReadyPartition| {
-                let lists = answers.iter().filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
+                let lists = answers
+                    .iter()
+                    .filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
                 lists.collect::<BTreeSet<_>>().len() != 1
             };
-            let stale =
-                ready.iter().filter(has_other_list).map(|partition| (StepRefusal::Stale, partition.id)).collect();
+            let stale = ready
+                .iter()
+                .filter(has_other_list)
+                .map(|partition| (StepRefusal::Stale, partition.id))
+                .collect();
             skip(&mut ready, &mut skipped, stale);
         }
         // A new order would cancel a reassignment.
         let (forwarder, reassigning) = self.find_forwarder(&mut preference, lease).await?;
-        skip(&mut ready, &mut skipped, reassigning.into_keys().map(|id| (StepRefusal::Stale, id)).collect());
+        skip(
+            &mut ready,
+            &mut skipped,
+            reassigning
+                .into_keys()
+                .map(|id| (StepRefusal::Stale, id))
+                .collect(),
+        );
         if ready.is_empty() && done.is_empty() {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
         if let Action::RemoveFromIsr { broker, moves } = &step.action
             && !ready.is_empty()
         {
-            let refused = self.remove_from_isr(*broker, &ready, &forwarder, lease, open_request).await?;
-            // If a release refuses the request, only the leadership moves. Writes with acks=all then wait for Kafka.
-            let has_run = |why: &StepRefusal| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed);
-            let is_refused = refused.len() == ready.len() && !refused.iter().any(|(why, _)| has_run(why));
+            let refused = self
+                .remove_from_isr(*broker, &ready, &forwarder, lease, open_request)
+                .await?;
+            // If a release refuses the request, only the leadership moves. Writes with acks=all
+            // then wait for Kafka.
+            let has_run =
+                |why: &StepRefusal| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed);
+            let is_refused =
+                refused.len() == ready.len() && !refused.iter().any(|(why, _)| has_run(why));
             let led = moves.iter().filter(|moved| {
-                is_refused && moved.leader == Some(*broker) && moved.new_replicas.first() == Some(&moved.new_leader)
+                is_refused
+                    && moved.leader == Some(*broker)
+                    && moved.new_replicas.first() == Some(&moved.new_leader)
             });
-            let led: BTreeSet<PartitionId> = led.flat_map(|moved| moved.partitions.iter()).collect();
-            skip(&mut ready, &mut skipped, refused.into_iter().filter(|(_, id)| !led.contains(id)).collect());
+            let led: BTreeSet<PartitionId> =
+                led.flat_map(|moved| moved.partitions.iter()).collect();
+            skip(
+                &mut ready,
+                &mut skipped,
+                refused
+                    .into_iter()
+                    .filter(|(_, id)| !led.contains(id))
+                    .collect(),
+            );
             if is_refused {
-                self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?;
+                self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease)
+                    .await?;
             }
         } else {
-            self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?;
+            self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease)
+                .await?;
         }
         done.extend(ready.iter().map(|partition| partition.id));
         Ok(step_status(&done, &skipped))
     }
 
-    /// Changes the order of the replicas where it is not right yet, and then elects the preferred leaders.
+    /// Changes the order of the replicas where it is not right yet, and then elects the preferred
+    /// leaders.
     async fn reorder_and_elect(
         &self,
         ready: &mut Vec<ReadyPartition>,
@@ -231,24 +318,48 @@ impl<N: Network> StepSender<N> {
     ) -> Result<(), ApplyError> {
         let unordered = ready.iter().filter(|partition| !partition.is_ordered);
         let reassignments: Vec<Reassignment> = unordered
-            .map(|partition| Reassignment { partition: partition.id, replicas: Some(partition.replicas.clone()) })
+            .map(|partition| Reassignment {
+                partition: partition.id,
+                replicas: Some(partition.replicas.clone()),
+            })
             .collect();
         let reorders = !reassignments.is_empty();
         if reorders {
-            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Forbidden };
-            skip(ready, skipped, self.send_for_partitions(request, preference, lease).await?);
+            let request = Request::Reassign {
+                reassignments,
+                factor_change: ReplicationFactorChange::Forbidden,
+            };
+            skip(
+                ready,
+                skipped,
+                self.send_for_partitions(request, preference, lease).await?,
+            );
         }
         if ready.is_empty() {
             return Ok(());
         }
         let partitions = ready.iter().map(|partition| partition.id).collect();
-        let request = Request::ElectLeaders { kind: ElectionKind::Preferred, partitions };
+        let request = Request::ElectLeaders {
+            kind: ElectionKind::Preferred,
+            partitions,
+        };
         let refused = self.send_for_partitions(request, preference, lease).await;
-        skip(ready, skipped, refused.map_err(|error| if reorders { after_reorder(error) } else { error })?);
+        skip(
+            ready,
+            skipped,
+            refused.map_err(|error| {
+                if reorders {
+                    after_reorder(error)
+                } else {
+                    error
+                }
+            })?,
+        );
         Ok(())
     }
 
-    /// Reads the partitions again from brokers that do not lose them, and remembers which brokers have answered.
+    /// Reads the partitions again from brokers that do not lose them, and remembers which brokers
+    /// have answered.
     pub(super) async fn reread_partitions(
         &self,
         topics: &BTreeSet<TopicId>,
@@ -266,8 +377,11 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<Vec<Arc<Topology>>, ApplyError> {
         let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
-        // A broker that is cut off from the controllers returns old data. Ask two brokers and believe the newer answer.
-        let answers = self.read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within).await;
+        // A broker that is cut off from the controllers returns old data. Ask two brokers and
+        // believe the newer answer.
+        let answers = self
+            .read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within)
+            .await;
         preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
         Ok(answers.into_iter().map(|(_, topology)| topology).collect())
     }
@@ -282,48 +396,80 @@ impl<N: Network> StepSender<N> {
 
     /// Returns a broker that reaches the active controller, and the reassignments in progress.
     ///
-    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a change for up to a
-    /// minute, and pass it on when the cluster is in another state (decision 12). The list of reassignments takes the
-    /// same way as a change, so an answer proves that this way has just worked. It can still break before the change is
-    /// sent. The step then has no answer, and the leader reads the result back (decision 5).
+    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a
+    /// change for up to a minute, and pass it on when the cluster is in another state (decision
+    /// 12). The list of reassignments takes the same way as a change, so an answer proves that this
+    /// way has just worked. It can still break before the change is sent. The step then has no
+    /// answer, and the leader reads the result back (decision 5).
     async fn find_forwarder(
         &self,
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<(Responder<N::Connection>, BTreeMap<PartitionId, OngoingReassignment>), ApplyError> {
+    ) -> Result<
+        (
+            Responder<N::Connection>,
+            BTreeMap<PartitionId, OngoingReassignment>,
+        ),
+        ApplyError,
+    > {
         let read = |reply| match reply {
             Reply::Reassignments(reassignments) => Some(reassignments),
             _ => None,
         };
-        let (forwarder, reassignments) =
-            self.first_answer(preference, &Request::ListReassignments, read, lease).await?;
-        self.client.known.learn_reassigning(&reassignments, self.client.network.now());
+        let (forwarder, reassignments) = self
+            .first_answer(preference, &Request::ListReassignments, read, lease)
+            .await?;
+        self.client
+            .known
+            .learn_reassigning(&reassignments, self.client.network.now());
         self.selector().responded(&forwarder.broker);
         preference.responsive = vec![forwarder.broker];
         Ok((forwarder, reassignments))
     }
 
-    /// Unregisters a dead broker, after a last check that it is dead. Kafka itself does not check this, and a live
-    /// broker that was unregistered must be restarted.
-    async fn unregister(&self, broker: BrokerId, lease: SendLease) -> Result<StepStatus, ApplyError> {
-        let mut preference = PeerPreference { excluded: BTreeSet::from([broker]), responsive: Vec::new() };
+    /// Unregisters a dead broker, after a last check that it is dead. Kafka itself does not check
+    /// this, and a live broker that was unregistered must be restarted.
+    async fn unregister(
+        &self,
+        broker: BrokerId,
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
+        let mut preference = PeerPreference {
+            excluded: BTreeSet::from([broker]),
+            responsive: Vec::new(),
+        };
         // Before Kafka 4.0, a missing broker may be fenced.
         let read = |reply| match reply {
-            Reply::Cluster { registered, includes_fenced } => {
-                Some(includes_fenced && !registered.contains_key(&broker))
-            }
+            Reply::Cluster {
+                registered,
+                includes_fenced,
+            } => Some(includes_fenced && !registered.contains_key(&broker)),
             _ => None,
         };
-        let (peer, is_unregistered) = self.first_answer(&preference, &Request::DescribeCluster, read, lease).await?;
+        let (peer, is_unregistered) = self
+            .first_answer(&preference, &Request::DescribeCluster, read, lease)
+            .await?;
         if is_unregistered {
             return Ok(step_status(&[], &[]));
         }
         preference.responsive.push(peer.broker);
-        if self.client.open(broker, Purpose::SignOfLife, self.remaining(lease)?.min(RECHECK_TIMEOUT)).await.is_ok() {
+        if self
+            .client
+            .open(
+                broker,
+                Purpose::SignOfLife,
+                self.remaining(lease)?.min(RECHECK_TIMEOUT),
+            )
+            .await
+            .is_ok()
+        {
             return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
         }
         let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
-        match self.send(Request::UnregisterBroker(broker), &preference, lease).await {
+        match self
+            .send(Request::UnregisterBroker(broker), &preference, lease)
+            .await
+        {
             Err(ApplyError::Refused(refusal, _)) if refusal == not_registered => {}
             result => drop(result?),
         }
@@ -339,7 +485,9 @@ impl<N: Network> StepSender<N> {
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         match self.send(request, preference, lease).await? {
             Reply::PartitionResults(results) => refusals(results),
-            other => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
+            other => Err(ApplyError::Unanswered(format!(
+                "unexpected reply {other:?}"
+            ))),
         }
     }
 
@@ -351,7 +499,8 @@ impl<N: Network> StepSender<N> {
         preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<Reply, ApplyError> {
-        self.send_to(self.peers_for_changes(preference), request, lease).await
+        self.send_to(self.peers_for_changes(preference), request, lease)
+            .await
     }
 
     /// Sends a change to the first of these brokers that accepts it.
@@ -374,14 +523,24 @@ impl<N: Network> StepSender<N> {
             };
             // Check the time limit and the Raft term again just before sending.
             let within = self.remaining(lease)?;
-            match self.client.network.call(&connection, request.clone(), within).await {
+            match self
+                .client
+                .network
+                .call(&connection, request.clone(), within)
+                .await
+            {
                 Ok(reply) => {
                     self.selector().succeeded(&peer);
                     return Ok(reply);
                 }
-                Err(CallError { may_have_arrived: false, message, .. }) => last_error = message,
                 Err(CallError {
-                    cause: Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower),
+                    may_have_arrived: false,
+                    message,
+                    ..
+                }) => last_error = message,
+                Err(CallError {
+                    cause:
+                        Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower),
                     message,
                     ..
                 }) => {
@@ -389,7 +548,11 @@ impl<N: Network> StepSender<N> {
                     self.selector().responded(&peer);
                 }
                 // If the request timed out inside Kafka, Kafka may still carry it out.
-                Err(CallError { cause: Cause::Kafka(code), message, .. }) if code != ResponseError::RequestTimedOut => {
+                Err(CallError {
+                    cause: Cause::Kafka(code),
+                    message,
+                    ..
+                }) if code != ResponseError::RequestTimedOut => {
                     return Err(ApplyError::Refused(refusal_from(code), message));
                 }
                 Err(CallError { message, .. }) => {
@@ -403,7 +566,8 @@ impl<N: Network> StepSender<N> {
 
     /// Returns the brokers in the order in which to try them.
     pub(super) fn peers_for_changes(&self, preference: &PeerPreference) -> Vec<BrokerId> {
-        self.selector().by_preference(self.brokers(&preference.excluded), &preference.responsive)
+        self.selector()
+            .by_preference(self.brokers(&preference.excluded), &preference.responsive)
     }
 
     /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.
@@ -415,12 +579,22 @@ impl<N: Network> StepSender<N> {
         within: Duration,
     ) -> Vec<(BrokerId, Arc<Topology>)> {
         let ask = |peer: BrokerId| async move {
-            match self.client.ask(peer, Purpose::Steps, Request::Metadata(topics.clone()), within).await {
+            match self
+                .client
+                .ask(
+                    peer,
+                    Purpose::Steps,
+                    Request::Metadata(topics.clone()),
+                    within,
+                )
+                .await
+            {
                 Ok(Reply::Metadata(topology)) => Some((peer, topology)),
                 _ => None,
             }
         };
-        let mut requests: FuturesUnordered<_> = self.brokers(excluded).into_iter().map(ask).collect();
+        let mut requests: FuturesUnordered<_> =
+            self.brokers(excluded).into_iter().map(ask).collect();
         let mut answers = Vec::new();
         while answers.len() < count
             && let Some(answer) = requests.next().await
@@ -430,7 +604,8 @@ impl<N: Network> StepSender<N> {
         answers
     }
 
-    /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at once, and soon all others.
+    /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at
+    /// once, and soon all others.
     async fn first_answer<T: Send>(
         &self,
         preference: &PeerPreference,
@@ -443,11 +618,22 @@ impl<N: Network> StepSender<N> {
             if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
                 network.sleep(HEDGE_AFTER).await;
             }
-            let connection = self.client.connection(broker, Purpose::Steps, within).await.ok()?;
-            let reply = network.call(&connection, request.clone(), self.remaining(lease).ok()?).await.ok()?;
+            let connection = self
+                .client
+                .connection(broker, Purpose::Steps, within)
+                .await
+                .ok()?;
+            let reply = network
+                .call(&connection, request.clone(), self.remaining(lease).ok()?)
+                .await
+                .ok()?;
             Some((Responder { broker, connection }, reply))
         };
-        let mut answers: FuturesUnordered<_> = self.brokers(&preference.excluded).into_iter().map(ask).collect();
+        let mut answers: FuturesUnordered<_> = self
+            .brokers(&preference.excluded)
+            .into_iter()
+            .map(ask)
+            .collect();
         let first = async move {
             while let Some(answer) = answers.next().await {
                 if let Some((responder, reply)) = answer
@@ -459,27 +645,35 @@ impl<N: Network> StepSender<N> {
             None
         };
         let found = self.client.within(within, first).await.flatten();
-        found.ok_or_else(|| ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
+        found.ok_or_else(|| {
+            ApplyError::Unreachable(format!("no broker answered {request:?} in time"))
+        })
     }
 
-    /// Returns the time limit for the next request, or an error if nothing may be sent any more (invariant 2).
+    /// Returns the time limit for the next request, or an error if nothing may be sent any more
+    /// (invariant 2).
     ///
-    /// Kafka does not know which node leads, and a node that is cut off from the others learns late that its term has
-    /// ended. The check of the term alone would then let two leaders send changes. The time limit covers this case,
-    /// because it is shorter than the shortest election timeout (decision 2). Neither check can stop a request that a
-    /// broker already holds.
+    /// Kafka does not know which node leads, and a node that is cut off from the others learns late
+    /// that its term has ended. The check of the term alone would then let two leaders send
+    /// changes. The time limit covers this case, because it is shorter than the shortest election
+    /// timeout (decision 2). Neither check can stop a request that a broker already holds.
     pub(super) fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
         if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));
         }
         let remaining = lease.until.since(self.client.network.now());
-        if remaining < REQUEST_TIMEOUT_MIN { Err(ApplyError::Expired) } else { Ok(remaining) }
+        if remaining < REQUEST_TIMEOUT_MIN {
+            Err(ApplyError::Expired)
+        } else {
+            Ok(remaining)
+        }
     }
 }
 
 fn merge(answers: &[Arc<Topology>]) -> Result<Arc<Topology>, ApplyError> {
-    Topology::merge_answers(answers.iter().cloned())
-        .ok_or_else(|| ApplyError::Unreachable("no broker returned its metadata in time".to_owned()))
+    Topology::merge_answers(answers.iter().cloned()).ok_or_else(|| {
+        ApplyError::Unreachable("no broker returned its metadata in time".to_owned())
+    })
 }
 
 /// Moves partitions from `ready` to `skipped`. Ignores those that are not ready.
@@ -488,8 +682,15 @@ fn skip(
     skipped: &mut Vec<(StepRefusal, PartitionId)>,
     refused: Vec<(StepRefusal, PartitionId)>,
 ) {
-    let refused: BTreeMap<PartitionId, StepRefusal> = refused.into_iter().map(|(reason, id)| (id, reason)).collect();
-    skipped.extend(ready.iter().filter_map(|partition| Some((*refused.get(&partition.id)?, partition.id))));
+    let refused: BTreeMap<PartitionId, StepRefusal> = refused
+        .into_iter()
+        .map(|(reason, id)| (id, reason))
+        .collect();
+    skipped.extend(
+        ready
+            .iter()
+            .filter_map(|partition| Some((*refused.get(&partition.id)?, partition.id))),
+    );
     ready.retain(|partition| !refused.contains_key(&partition.id));
 }
 
@@ -497,21 +698,34 @@ fn skip(
 pub(super) fn refusals(
     results: BTreeMap<PartitionId, Option<ResponseError>>,
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
-    if results.values().any(|error| *error == Some(ResponseError::RequestTimedOut)) {
-        return Err(ApplyError::Unanswered("the request timed out inside Kafka".to_owned()));
+    if results
+        .values()
+        .any(|error| *error == Some(ResponseError::RequestTimedOut))
+    {
+        return Err(ApplyError::Unanswered(
+            "the request timed out inside Kafka".to_owned(),
+        ));
     }
     // The preferred replica already leads, or the reassignment to cancel has ended.
     let refused = |error: &ResponseError| {
-        !matches!(error, ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress)
+        !matches!(
+            error,
+            ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress
+        )
     };
-    Ok(results.into_iter().filter_map(|(id, error)| Some((refusal_from(error.filter(refused)?), id))).collect())
+    Ok(results
+        .into_iter()
+        .filter_map(|(id, error)| Some((refusal_from(error.filter(refused)?), id)))
+        .collect())
 }
 
 pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
     match code {
         ResponseError::PreferredLeaderNotAvailable => StepRefusal::PreferredNotAvailable,
         // `InvalidPartitions`: somebody else has added partitions.
-        ResponseError::UnknownTopicOrPartition | ResponseError::InvalidPartitions => StepRefusal::Stale,
+        ResponseError::UnknownTopicOrPartition | ResponseError::InvalidPartitions => {
+            StepRefusal::Stale
+        }
         ResponseError::TopicAlreadyExists => StepRefusal::TopicExists,
         ResponseError::PolicyViolation => StepRefusal::PolicyViolation,
         ResponseError::InvalidReplicaAssignment | ResponseError::InvalidReplicationFactor => {
@@ -523,12 +737,14 @@ pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
     }
 }
 
-/// Returns the error of a step whose new replica orders were sent, but whose election failed. The step must not count
-/// as "nothing sent".
+/// Returns the error of a step whose new replica orders were sent, but whose election failed. The
+/// step must not count as "nothing sent".
 fn after_reorder(error: ApplyError) -> ApplyError {
     match error {
         ApplyError::Unanswered(_) => error,
-        error => ApplyError::Unanswered(format!("replicas were reordered, but no leader was elected: {error}")),
+        error => ApplyError::Unanswered(format!(
+            "replicas were reordered, but no leader was elected: {error}"
+        )),
     }
 }
 
@@ -546,17 +762,29 @@ mod tests {
             ApplyError::Unanswered("silence".to_owned()),
             ApplyError::Deposed(Term(3)),
         ] {
-            assert!(matches!(after_reorder(error.clone()), ApplyError::Unanswered(_)), "{error:?}");
+            assert!(
+                matches!(after_reorder(error.clone()), ApplyError::Unanswered(_)),
+                "{error:?}"
+            );
         }
     }
 
     #[test]
     fn timeout_inside_kafka_counts_as_unanswered() {
-        let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+        let id = PartitionId {
+            topic: TopicId([1; 16]),
+            number: 0,
+        };
         let result = |error| refusals([(id, error)].into());
-        assert!(matches!(result(Some(ResponseError::RequestTimedOut)), Err(ApplyError::Unanswered(_))));
+        assert!(matches!(
+            result(Some(ResponseError::RequestTimedOut)),
+            Err(ApplyError::Unanswered(_))
+        ));
         assert_eq!(result(None), Ok(Vec::new()));
-        assert_eq!(result(Some(ResponseError::ElectionNotNeeded)), Ok(Vec::new()));
+        assert_eq!(
+            result(Some(ResponseError::ElectionNotNeeded)),
+            Ok(Vec::new())
+        );
         let refused = result(Some(ResponseError::PreferredLeaderNotAvailable));
         assert_eq!(refused, Ok(vec![(StepRefusal::PreferredNotAvailable, id)]));
     }

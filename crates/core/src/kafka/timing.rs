@@ -1,4 +1,5 @@
-//! Polling intervals and timeouts. Production uses them in real time, the simulator in virtual time.
+//! Polling intervals and timeouts. Production uses them in real time, the simulator in virtual
+//! time.
 
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ pub struct PollIntervals {
     pub late_after: Duration,
     /// How long a new connection waits until the broker accepts it, and for its first answer.
     pub connect_timeout: Duration,
-    /// After this time without an answer to a ping, the connection is closed. If it were shorter than the silence after
-    /// which a broker counts as failed, slow brokers would look dead.
+    /// After this time without an answer to a ping, the connection is closed. If it were shorter
+    /// than the silence after which a broker counts as failed, slow brokers would look dead.
     pub ping_timeout: Duration,
     /// Between two attempts to reconnect after a connection has closed.
     pub reconnect: Duration,
@@ -28,7 +29,8 @@ pub struct PollIntervals {
     /// Between two requests for reassignments, topic settings and log directories, but see
     /// [`PollIntervals::next_log_dirs`].
     pub background: Duration,
-    /// Between two checks whether a broker accepts another connection, but see [`PollIntervals::next_new_connection`].
+    /// Between two checks whether a broker accepts another connection, but see
+    /// [`PollIntervals::next_new_connection`].
     pub new_connection: Duration,
     /// The timeout of all other requests.
     pub request_timeout: Duration,
@@ -61,29 +63,42 @@ const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
 impl PollIntervals {
     /// Returns the time until the next regular metadata request.
     ///
-    /// It grows with the number of partitions, because an answer for 200,000 partitions has megabytes.
+    /// It grows with the number of partitions, because an answer for 200,000 partitions has
+    /// megabytes.
     pub fn next_metadata(&self, partitions: usize) -> Duration {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
-        PARTITION_METADATA_INTERVAL.saturating_mul(partitions).min(METADATA_INTERVAL_MAX).max(self.metadata)
+        PARTITION_METADATA_INTERVAL
+            .saturating_mul(partitions)
+            .min(METADATA_INTERVAL_MAX)
+            .max(self.metadata)
     }
 
-    /// Returns the time until the next request for a broker's log directories, after one that ended with this error.
+    /// Returns the time until the next request for a broker's log directories, after one that ended
+    /// with this error.
     ///
-    /// If the broker did not answer, it is asked again soon, so that `status` does not call a recovered broker
-    /// unavailable.
+    /// If the broker did not answer, it is asked again soon, so that `status` does not call a
+    /// recovered broker unavailable.
     pub fn next_log_dirs(&self, error: Option<ProbeError>) -> Duration {
-        if error.is_none_or(ProbeError::is_refusal) { self.background } else { self.offsets.min(self.background) }
+        if error.is_none_or(ProbeError::is_refusal) {
+            self.background
+        } else {
+            self.offsets.min(self.background)
+        }
     }
 
-    /// Returns the time until the next check whether a broker accepts another connection, after one that ended with
-    /// this error. A failure is confirmed soon, because clients depend on it.
+    /// Returns the time until the next check whether a broker accepts another connection, after one
+    /// that ended with this error. A failure is confirmed soon, because clients depend on it.
     pub fn next_new_connection(&self, error: Option<ProbeError>) -> Duration {
-        if error.is_none() { self.new_connection } else { self.offsets.min(self.new_connection) }
+        if error.is_none() {
+            self.new_connection
+        } else {
+            self.offsets.min(self.new_connection)
+        }
     }
 }
 
-/// How long regular probes pause after a broker fails, because the other brokers are busy. They need half a second to
-/// take over 500 partitions.
+/// How long regular probes pause after a broker fails, because the other brokers are busy. They
+/// need half a second to take over 500 partitions.
 pub const TAKEOVER_PAUSE: Duration = Duration::from_secs(3);
 
 /// The pause of the regular probes while brokers take over partitions.
@@ -93,18 +108,23 @@ pub struct TakeoverPause {
 }
 
 impl TakeoverPause {
-    /// Starts the pause. After a pause, there is time for a round of all probes, even if a broker fails again and
-    /// again.
+    /// Starts the pause. After a pause, there is time for a round of all probes, even if a broker
+    /// fails again and again.
     pub fn broker_lost(&mut self, now: Timestamp, intervals: &PollIntervals) {
         let next_after = TAKEOVER_PAUSE.saturating_add(intervals.offsets);
-        if self.started_at.is_none_or(|started_at| next_after <= now.since(started_at)) {
+        if self
+            .started_at
+            .is_none_or(|started_at| next_after <= now.since(started_at))
+        {
             self.started_at = Some(now);
         }
     }
 
     /// Returns the rest of the pause, or zero.
     pub fn remaining(&self, now: Timestamp) -> Duration {
-        self.started_at.map_or(Duration::ZERO, |started_at| TAKEOVER_PAUSE.saturating_sub(now.since(started_at)))
+        self.started_at.map_or(Duration::ZERO, |started_at| {
+            TAKEOVER_PAUSE.saturating_sub(now.since(started_at))
+        })
     }
 }
 
@@ -126,15 +146,17 @@ pub const REQUEST_TIMEOUT_MIN: Duration = Duration::from_millis(20);
 /// How long a step may take to read the current state before it changes it.
 pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long Tanist waits for a broker that holds the request of a fast failover. A frozen broker can pass it on at any later
-/// time. But until then, Tanist cannot move the replicas of a broker that never returns.
+/// How long Tanist waits for a broker that holds the request of a fast failover. A frozen broker
+/// can pass it on at any later time. But until then, Tanist cannot move the replicas of a broker
+/// that never returns.
 pub const OPEN_REQUEST_MAX: Duration = Duration::from_mins(30);
 
-/// How long the connection with the cancel behind that request stays open. It protects replicas even when Tanist no longer waits.
+/// How long the connection with the cancel behind that request stays open. It protects replicas
+/// even when Tanist no longer waits.
 pub const CANCEL_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 
-/// How much later than the controller a broker may show that a reassignment has ended. If it still shows old and new replicas
-/// after this time, somebody wants all of them.
+/// How much later than the controller a broker may show that a reassignment has ended. If it still
+/// shows old and new replicas after this time, somebody wants all of them.
 pub const METADATA_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// After this time without an answer, another broker is asked too. A healthy one needs 5 to 8 ms.
@@ -149,8 +171,8 @@ pub const SECOND_REPLY_WITHIN: Duration = Duration::from_millis(100);
 /// How many quick attempts to reconnect follow a closed connection, unless two are refused before.
 pub const QUICK_CONNECTS_MAX: u32 = 5;
 
-/// How many connections in a row a broker must accept and close to have reached its connection limit. A process that is
-/// being killed does it once or twice.
+/// How many connections in a row a broker must accept and close to have reached its connection
+/// limit. A process that is being killed does it once or twice.
 pub const CONNECTION_LIMIT_CLOSES_MIN: u32 = 3;
 
 #[cfg(test)]
@@ -160,18 +182,42 @@ mod tests {
     #[test]
     fn unanswered_log_dirs_request_is_repeated_soon() {
         let intervals = PollIntervals::default();
-        for error in [ProbeError::NotTried, ProbeError::NoAnswer, ProbeError::ConnectionLimit, ProbeError::NoRoute] {
-            assert_eq!(intervals.next_log_dirs(Some(error)), intervals.offsets, "{error:?}");
+        for error in [
+            ProbeError::NotTried,
+            ProbeError::NoAnswer,
+            ProbeError::ConnectionLimit,
+            ProbeError::NoRoute,
+        ] {
+            assert_eq!(
+                intervals.next_log_dirs(Some(error)),
+                intervals.offsets,
+                "{error:?}"
+            );
         }
-        for error in [None, Some(ProbeError::Denied), Some(ProbeError::Unsupported)] {
-            assert_eq!(intervals.next_log_dirs(error), intervals.background, "{error:?}");
+        for error in [
+            None,
+            Some(ProbeError::Denied),
+            Some(ProbeError::Unsupported),
+        ] {
+            assert_eq!(
+                intervals.next_log_dirs(error),
+                intervals.background,
+                "{error:?}"
+            );
         }
     }
 
     #[test]
     fn metadata_of_large_clusters_is_requested_less_often() {
-        let after = |partitions| PollIntervals::default().next_metadata(partitions).as_millis();
-        assert_eq!([0, 20_000, 30_000, 200_000].map(after), [1000, 1000, 1500, 2500]);
+        let after = |partitions| {
+            PollIntervals::default()
+                .next_metadata(partitions)
+                .as_millis()
+        };
+        assert_eq!(
+            [0, 20_000, 30_000, 200_000].map(after),
+            [1000, 1000, 1500, 2500]
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Answers questions about the present state of the cluster. The nodes and the simulator share this.
+//! Answers questions about the present state of the cluster. The nodes and the simulator share
+//! this.
 
 use std::time::Duration;
 
@@ -32,14 +33,17 @@ impl Monitor {
         settings: AnswerSettings,
     ) {
         (view.impacts, view.now_wall_ms) = (status.impacts.clone(), status.now_wall_ms);
-        let risks = self.risks(status, now, settings).map(|view| view.risks).unwrap_or_default();
+        let risks = self
+            .risks(status, now, settings)
+            .map(|view| view.risks)
+            .unwrap_or_default();
         view.urgent = risks.into_iter().filter(Risk::is_urgent).collect();
     }
 
     /// Answers the requests that [`RequestBody::rule`] leaves to the leader's monitor.
     ///
-    /// `status` says what Tanist is doing and which brokers do not answer. A restart check needs metadata from after
-    /// `asked_at`.
+    /// `status` says what Tanist is doing and which brokers do not answer. A restart check needs
+    /// metadata from after `asked_at`.
     pub fn answer(
         &self,
         request: &RequestBody,
@@ -55,26 +59,38 @@ impl Monitor {
                 .brokers(&status.silent_brokers(), now, log_end_age_max)
                 .map_or(NO_METADATA, OperatorResponse::Brokers),
             RequestBody::Partitions(query) => self.partitions(query, status, now, log_end_age_max),
-            RequestBody::RestartCheck(check) => {
-                OperatorResponse::RestartCheck(self.restart_check(*check, status, asked_at, now, log_end_age_max))
+            RequestBody::RestartCheck(check) => OperatorResponse::RestartCheck(self.restart_check(
+                *check,
+                status,
+                asked_at,
+                now,
+                log_end_age_max,
+            )),
+            RequestBody::RestartStatus => {
+                self.restart_status(status, asked_at, now, log_end_age_max)
             }
-            RequestBody::RestartStatus => self.restart_status(status, asked_at, now, log_end_age_max),
-            RequestBody::Risks => {
-                self.risks(status, now, settings).map_or(NO_METADATA, |view| OperatorResponse::Risks(Box::new(view)))
+            RequestBody::Risks => self
+                .risks(status, now, settings)
+                .map_or(NO_METADATA, |view| OperatorResponse::Risks(Box::new(view))),
+            RequestBody::Capacity(traffic) => self.capacity(*traffic).map_or(NO_METADATA, |view| {
+                OperatorResponse::Capacity(Box::new(view))
+            }),
+            RequestBody::Trends(query) => {
+                OperatorResponse::Trends(self.trends_of(query, status.now_wall_ms))
             }
-            RequestBody::Capacity(traffic) => {
-                self.capacity(*traffic).map_or(NO_METADATA, |view| OperatorResponse::Capacity(Box::new(view)))
-            }
-            RequestBody::Trends(query) => OperatorResponse::Trends(self.trends_of(query, status.now_wall_ms)),
             _ => OperatorResponse::OutcomeUnknown,
         }
     }
 
-    /// Returns what does not exist, with the nearest names. The past can contain names that the cluster no longer has, so
-    /// ask only if there was no answer.
+    /// Returns what does not exist, with the nearest names. The past can contain names that the
+    /// cluster no longer has, so ask only if there was no answer.
     pub fn unknown_name(&self, request: &RequestBody) -> Option<NotFound> {
         let (topic, partition, broker) = match request {
-            RequestBody::Events(filter) => (filter.topic.as_ref(), filter.partition.as_ref(), filter.broker),
+            RequestBody::Events(filter) => (
+                filter.topic.as_ref(),
+                filter.partition.as_ref(),
+                filter.broker,
+            ),
             RequestBody::Why { question } => (None, question.partition.as_ref(), question.broker),
             RequestBody::PastPartition(past) => (None, Some(&past.partition), None),
             _ => return None,
@@ -91,24 +107,36 @@ impl Monitor {
         if topology.topics.values().any(|topic| topic.name == name) {
             return None;
         }
-        Some(NotFound::Topic { name: name.parse::<TopicName>().ok()?, similar: topology.topics_like(name) })
+        Some(NotFound::Topic {
+            name: name.parse::<TopicName>().ok()?,
+            similar: topology.topics_like(name),
+        })
     }
 
     fn unknown_partition(&self, partition: &NamedPartition) -> Option<NotFound> {
         self.unknown_topic(&partition.topic).or_else(|| {
             let topology = self.readings.topology()?;
-            let (id, _) = topology.topics.iter().find(|(_, topic)| topic.name == partition.topic)?;
+            let (id, _) = topology
+                .topics
+                .iter()
+                .find(|(_, topic)| topic.name == partition.topic)?;
             let partitions = u32::try_from(topology.partitions_of(*id).count()).unwrap_or(u32::MAX);
-            let is_unknown = u32::try_from(partition.number).is_ok_and(|number| partitions <= number);
-            is_unknown.then(|| NotFound::Partition { partition: partition.clone(), partitions })
+            let is_unknown =
+                u32::try_from(partition.number).is_ok_and(|number| partitions <= number);
+            is_unknown.then(|| NotFound::Partition {
+                partition: partition.clone(),
+                partitions,
+            })
         })
     }
 
     fn unknown_broker(&self, broker: BrokerId) -> Option<NotFound> {
         let brokers = &self.readings.topology()?.brokers;
         let known = || brokers.keys().copied().map(FailureTarget::Broker).collect();
-        (!brokers.contains_key(&broker))
-            .then(|| NotFound::FailureTarget { target: FailureTarget::Broker(broker), known: known() })
+        (!brokers.contains_key(&broker)).then(|| NotFound::FailureTarget {
+            target: FailureTarget::Broker(broker),
+            known: known(),
+        })
     }
 }
 
@@ -121,14 +149,33 @@ mod tests {
 
     #[test]
     fn wrong_names_get_the_nearest_ones() {
-        let monitor = monitor_at(Timestamp(1), "broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2");
+        let monitor = monitor_at(
+            Timestamp(1),
+            "broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2",
+        );
         let ask = |question: &str| {
-            let found = monitor.unknown_name(&RequestBody::Why { question: question.parse().unwrap() });
-            found.map(|what| answer(&tanist_model::operator::OperatorResponse::NotFound(what), Style::plain(200)))
+            let found = monitor.unknown_name(&RequestBody::Why {
+                question: question.parse().unwrap(),
+            });
+            found.map(|what| {
+                answer(
+                    &tanist_model::operator::OperatorResponse::NotFound(what),
+                    Style::plain(200),
+                )
+            })
         };
         assert_eq!(ask("t1-3"), None);
-        assert_eq!(ask("t2-3").as_deref(), Some("There is no topic t2. Similar names: t1.\n"));
-        assert_eq!(ask("t1-9").as_deref(), Some("t1-9 does not exist: t1 has 6 partitions, from 0 to 5\n"));
-        assert_eq!(ask("b7").as_deref(), Some("the cluster has no b7, only b1, b2\n"));
+        assert_eq!(
+            ask("t2-3").as_deref(),
+            Some("There is no topic t2. Similar names: t1.\n")
+        );
+        assert_eq!(
+            ask("t1-9").as_deref(),
+            Some("t1-9 does not exist: t1 has 6 partitions, from 0 to 5\n")
+        );
+        assert_eq!(
+            ask("b7").as_deref(),
+            Some("the cluster has no b7, only b1, b2\n")
+        );
     }
 }

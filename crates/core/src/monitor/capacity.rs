@@ -26,42 +26,87 @@ impl Monitor {
         } else {
             outlooks.sort_by_key(|disk| {
                 let percent = disk.percent_then.unwrap_or(u16::MAX);
-                (disk.full_after.is_none(), disk.full_after, Reverse(percent), disk.broker)
+                (
+                    disk.full_after.is_none(),
+                    disk.full_after,
+                    Reverse(percent),
+                    disk.broker,
+                )
             });
         }
-        let view = |&DiskOutlook { broker, volume, percent_then, full_after }: &DiskOutlook| DiskView {
+        let view = |&DiskOutlook {
+                        broker,
+                        volume,
+                        percent_then,
+                        full_after,
+                    }: &DiskOutlook| DiskView {
             broker,
             total_bytes: volume.total,
             free_bytes: volume.free(),
-            forecast: has_forecast.then_some(DiskFilling { percent_then, full_after }),
+            forecast: has_forecast.then_some(DiskFilling {
+                percent_then,
+                full_after,
+            }),
         };
         let disks = outlooks.iter().map(view).collect();
         let mut sizes: BTreeMap<TopicId, (u64, u64)> = BTreeMap::new();
         for (broker, dirs) in &readings.log_dirs {
             let leads = |id: &PartitionId| {
-                topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(*broker))
+                topology
+                    .partitions
+                    .get(id)
+                    .is_some_and(|partition| partition.leader == Some(*broker))
             };
             for (id, bytes) in dirs.replica_sizes().iter() {
                 let size = sizes.entry(id.topic).or_default();
                 size.0 = size.0.saturating_add(*bytes);
-                size.1 = size.1.saturating_add(dirs.rate(id).filter(|_| leads(id)).unwrap_or(0));
+                size.1 = size
+                    .1
+                    .saturating_add(dirs.rate(id).filter(|_| leads(id)).unwrap_or(0));
             }
         }
-        let mut topics: Vec<TopicSize> =
-            topology.topics.iter().map(|(id, topic)| self.topic_size(*id, topic, sizes.get(id).copied())).collect();
-        topics.sort_by_key(|topic| (Reverse(topic.bytes), Reverse(topic.bytes_in_per_s), topic.name.clone()));
-        let more_topics = u32::try_from(topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
+        let mut topics: Vec<TopicSize> = topology
+            .topics
+            .iter()
+            .map(|(id, topic)| self.topic_size(*id, topic, sizes.get(id).copied()))
+            .collect();
+        topics.sort_by_key(|topic| {
+            (
+                Reverse(topic.bytes),
+                Reverse(topic.bytes_in_per_s),
+                topic.name.clone(),
+            )
+        });
+        let more_topics =
+            u32::try_from(topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
         topics.truncate(TOPICS_MAX);
-        Some(CapacityView { traffic, known_in, disks, topics, more_topics })
+        Some(CapacityView {
+            traffic,
+            known_in,
+            disks,
+            topics,
+            more_topics,
+        })
     }
 
     fn topic_size(&self, id: TopicId, topic: &Topic, size: Option<(u64, u64)>) -> TopicSize {
         let readings = &self.readings;
         let (bytes, bytes_in_per_s) = size.unwrap_or_default();
-        let partitions =
-            readings.topology.iter().map(|current| current.topology.partitions_of(id).count()).sum::<usize>();
-        let retention = readings.topic_settings.get(&id).map(Retention::of).unwrap_or_default();
-        let mut settings = readings.own_topic_settings.get(&id).cloned().unwrap_or_default();
+        let partitions = readings
+            .topology
+            .iter()
+            .map(|current| current.topology.partitions_of(id).count())
+            .sum::<usize>();
+        let retention = readings
+            .topic_settings
+            .get(&id)
+            .map(Retention::of)
+            .unwrap_or_default();
+        let mut settings = readings
+            .own_topic_settings
+            .get(&id)
+            .cloned()
+            .unwrap_or_default();
         // The answer has a column for it.
         settings.remove(RETENTION_MS);
         TopicSize {

@@ -9,14 +9,16 @@ use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology, has_same_brokers};
 
-/// If two readings are further apart, a replica may have joined the ISR and become leader between them.
+/// If two readings are further apart, a replica may have joined the ISR and become leader between
+/// them.
 const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
 pub struct ChangeCounts {
     pub leader_changes: u64,
     pub unclean_elections: u64,
-    /// How often each broker left ISRs after it was in all of them. A restart counts once, for any number of replicas.
+    /// How often each broker left ISRs after it was in all of them. A restart counts once, for any
+    /// number of replicas.
     pub isr_shrinks: BTreeMap<BrokerId, u64>,
     last: Option<LastTopology>,
 }
@@ -31,7 +33,9 @@ struct LastTopology {
 impl ChangeCounts {
     /// Compares the newest topology with the last one.
     pub(super) fn note(&mut self, readings: &Readings) {
-        let Some(current) = &readings.topology else { return };
+        let Some(current) = &readings.topology else {
+            return;
+        };
         let confirmed_at = current.confirmed_at;
         if let Some(last) = &mut self.last
             && Arc::ptr_eq(&last.topology, &current.topology)
@@ -41,7 +45,11 @@ impl ChangeCounts {
         }
         let out_of_sync = brokers_out_of_sync(&current.topology);
         let topology = Arc::clone(&current.topology);
-        if let Some(last) = self.last.replace(LastTopology { topology, out_of_sync, confirmed_at }) {
+        if let Some(last) = self.last.replace(LastTopology {
+            topology,
+            out_of_sync,
+            confirmed_at,
+        }) {
             self.compare(&last);
         }
     }
@@ -50,7 +58,9 @@ impl ChangeCounts {
         let Some(now) = &self.last else { return };
         let has_gap = READING_GAP_MAX < now.confirmed_at.since(before.confirmed_at);
         for (_, old, new) in partitions_in_both(&before.topology, &now.topology) {
-            let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else { continue };
+            let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else {
+                continue;
+            };
             self.leader_changes += 1;
             self.unclean_elections += u64::from(!has_gap && was_unclean(old, new, leader));
         }
@@ -64,21 +74,34 @@ impl ChangeCounts {
 fn was_unclean(old: &Partition, new: &Partition, leader: BrokerId) -> bool {
     // When a reassignment ends, a broker can join the ISR and become leader at the same moment.
     let is_moved = old.reassigning || !has_same_brokers(&old.replicas, &new.replicas);
-    !old.isr.contains(&leader) && !old.elr.contains(&leader) && old.isr.is_disjoint(&new.isr) && !is_moved
+    !old.isr.contains(&leader)
+        && !old.elr.contains(&leader)
+        && old.isr.is_disjoint(&new.isr)
+        && !is_moved
 }
 
 fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
     let mut out_of_sync = BTreeSet::new();
     // A replica that a reassignment adds is not in sync yet.
-    for partition in topology.partitions.values().filter(|partition| !partition.reassigning) {
+    for partition in topology
+        .partitions
+        .values()
+        .filter(|partition| !partition.reassigning)
+    {
         if partition.isr.len() < partition.replicas.len() {
-            out_of_sync.extend(partition.replicas.iter().filter(|replica| !partition.isr.contains(replica)));
+            out_of_sync.extend(
+                partition
+                    .replicas
+                    .iter()
+                    .filter(|replica| !partition.isr.contains(replica)),
+            );
         }
     }
     out_of_sync
 }
 
-/// Returns each partition that both have, in its old and its new state. Both maps are sorted, so one pass over each is enough.
+/// Returns each partition that both have, in its old and its new state. Both maps are sorted, so
+/// one pass over each is enough.
 pub(super) fn partitions_in_both<'a>(
     before: &'a Topology,
     now: &'a Topology,
@@ -86,7 +109,8 @@ pub(super) fn partitions_in_both<'a>(
     let mut old = before.partitions.iter().peekable();
     now.partitions.iter().filter_map(move |(id, new)| {
         while old.next_if(|(other, _)| *other < id).is_some() {}
-        old.next_if(|(same, _)| *same == id).map(|(_, old)| (id, old, new))
+        old.next_if(|(same, _)| *same == id)
+            .map(|(_, old)| (id, old, new))
     })
 }
 
@@ -100,20 +124,29 @@ mod tests {
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
-    /// Passes one topology after the other to a monitor. A line `gap` stands for a reading without an answer.
+    /// Passes one topology after the other to a monitor. A line `gap` stands for a reading without
+    /// an answer.
     fn counts(topologies: &[&str]) -> (u64, u64, Vec<(i32, u64)>) {
         let mut monitor = Monitor::default();
         for (number, text) in (1..).zip(topologies) {
             let at = Timestamp(3_000_000 * number);
             let fact = if *text == "gap" {
-                Fact::Unavailable { broker: None, probe: ProbeKind::Metadata, error: ProbeError::NoAnswer }
+                Fact::Unavailable {
+                    broker: None,
+                    probe: ProbeKind::Metadata,
+                    error: ProbeError::NoAnswer,
+                }
             } else {
                 Fact::Topology(topology_reading(&format!("{BROKERS}{text}"), at))
             };
             monitor.note(&Observation { at, fact });
         }
         let changes = &monitor.changes;
-        let shrinks = changes.isr_shrinks.iter().map(|(BrokerId(id), count)| (*id, *count)).collect();
+        let shrinks = changes
+            .isr_shrinks
+            .iter()
+            .map(|(BrokerId(id), count)| (*id, *count))
+            .collect();
         (changes.leader_changes, changes.unclean_elections, shrinks)
     }
 
@@ -129,17 +162,34 @@ mod tests {
         let [alone, unclean] = ["p0 led b1 of 1,2 isr 1 e 7", "p0 led b2 of 1,2 isr 2 e 8"];
         assert_eq!(counts(&[alone, unclean]).1, 1);
         assert_eq!(counts(&["p0 led none of 1,2 isr 1 e 7", unclean]).1, 1);
-        assert_eq!(counts(&[alone, "gap", unclean]).1, 0, "b2 may have joined the ISR in the meantime");
-        assert_eq!(counts(&[alone, "p0 led b2 of 1,2 isr 1,2 e 8"]).1, 0, "b2 has joined the ISR of b1");
-        assert_eq!(counts(&["p0 led b1 of 1,2 isr 1 e 7 reassigning", unclean]).1, 0);
+        assert_eq!(
+            counts(&[alone, "gap", unclean]).1,
+            0,
+            "b2 may have joined the ISR in the meantime"
+        );
+        assert_eq!(
+            counts(&[alone, "p0 led b2 of 1,2 isr 1,2 e 8"]).1,
+            0,
+            "b2 has joined the ISR of b1"
+        );
+        assert_eq!(
+            counts(&["p0 led b1 of 1,2 isr 1 e 7 reassigning", unclean]).1,
+            0
+        );
     }
 
     #[test]
     fn restart_of_a_broker_counts_as_one_isr_shrink() {
-        let (all, none) = ("p0..p5 led b1 of 1,2,3 isr 1,2,3", "p0..p5 led b1 of 1,2,3 isr 1,2");
+        let (all, none) = (
+            "p0..p5 led b1 of 1,2,3 isr 1,2,3",
+            "p0..p5 led b1 of 1,2,3 isr 1,2",
+        );
         let half = "p0..p3 led b1 of 1,2,3 isr 1,2\np4..p5 led b1 of 1,2,3 isr 1,2,3";
         assert_eq!(counts(&[all, half, none, half, all]).2, [(3, 1)]);
         assert_eq!(counts(&[all, half, all, half, all]).2, [(3, 2)]);
-        assert_eq!(counts(&[all, "p0..p5 led b1 of 1,2,3 isr 1,2 reassigning"]).2, []);
+        assert_eq!(
+            counts(&[all, "p0..p5 led b1 of 1,2,3 isr 1,2 reassigning"]).2,
+            []
+        );
     }
 }

@@ -22,23 +22,43 @@ use tanist_model::time::Timestamp;
 
 const BROKERS: i32 = 4;
 const NOW: Timestamp = Timestamp(100_000_000);
-const SETTINGS: AnswerSettings = AnswerSettings { log_end_age_max: Duration::from_secs(12), replicas_min: 3 };
+const SETTINGS: AnswerSettings = AnswerSettings {
+    log_end_age_max: Duration::from_secs(12),
+    replicas_min: 3,
+};
 
 /// Returns a partition in the format of the fixture: its replicas, and which of them are in sync.
 fn partition(fenced: BTreeSet<i32>) -> impl Strategy<Value = String> {
     let brokers = Just((1..=BROKERS).collect::<Vec<i32>>()).prop_shuffle();
     let in_sync = proptest::collection::vec(any::<bool>(), 3);
-    (brokers, 1..=3_usize, in_sync, 1..=3_u16).prop_map(move |(brokers, count, in_sync, min_isr)| {
-        let replicas: Vec<i32> = brokers.into_iter().take(count).collect();
-        let works = |(broker, in_sync): (&i32, &bool)| (*in_sync && !fenced.contains(broker)).then_some(*broker);
-        let isr: Vec<i32> = replicas.iter().zip(&in_sync).filter_map(works).collect();
-        let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        match isr.first() {
-            Some(leader) => format!("led b{leader} of {} isr {} min {min_isr}", list(&replicas), list(&isr)),
-            // The last replica to leave the ISR stays in it.
-            None => format!("led none of {0} isr {1} min {min_isr}", list(&replicas), replicas[0]),
-        }
-    })
+    (brokers, 1..=3_usize, in_sync, 1..=3_u16).prop_map(
+        move |(brokers, count, in_sync, min_isr)| {
+            let replicas: Vec<i32> = brokers.into_iter().take(count).collect();
+            let works = |(broker, in_sync): (&i32, &bool)| {
+                (*in_sync && !fenced.contains(broker)).then_some(*broker)
+            };
+            let isr: Vec<i32> = replicas.iter().zip(&in_sync).filter_map(works).collect();
+            let list = |ids: &[i32]| {
+                ids.iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(",")
+            };
+            match isr.first() {
+                Some(leader) => format!(
+                    "led b{leader} of {} isr {} min {min_isr}",
+                    list(&replicas),
+                    list(&isr)
+                ),
+                // The last replica to leave the ISR stays in it.
+                None => format!(
+                    "led none of {0} isr {1} min {min_isr}",
+                    list(&replicas),
+                    replicas[0]
+                ),
+            }
+        },
+    )
 }
 
 /// Returns a cluster, and the brokers that do not answer although Kafka has not noticed it.
@@ -47,9 +67,14 @@ fn cluster() -> impl Strategy<Value = (String, BTreeSet<i32>)> {
     (some_brokers(), some_brokers()).prop_flat_map(|(fenced, silent)| {
         proptest::collection::vec(partition(fenced.clone()), 1..6).prop_map(move |partitions| {
             let state = |id: i32| if fenced.contains(&id) { " fenced" } else { "" };
-            let brokers: String = (1..=BROKERS).map(|id| format!("broker b{id} rack r{id}{}\n", state(id))).collect();
-            let partitions: String =
-                partitions.iter().enumerate().map(|(number, text)| format!("p{number} {text}\n")).collect();
+            let brokers: String = (1..=BROKERS)
+                .map(|id| format!("broker b{id} rack r{id}{}\n", state(id)))
+                .collect();
+            let partitions: String = partitions
+                .iter()
+                .enumerate()
+                .map(|(number, text)| format!("p{number} {text}\n"))
+                .collect();
             (brokers + &partitions, silent.clone())
         })
     })
@@ -61,7 +86,10 @@ fn crash_forecast(monitor: &Monitor, status: &StatusView, broker: BrokerId) -> F
     snapshot.topology = Arc::clone(&monitor.readings.topology.as_ref().unwrap().topology);
     let failures = FreshFailures::of(&status.brokers, &monitor.readings);
     let cluster = ClusterSnapshot::new(snapshot, failures, &monitor.readings, &policy, 0);
-    let question = WhatIf { failed: [FailureTarget::Broker(broker)].into(), ..WhatIf::default() };
+    let question = WhatIf {
+        failed: [FailureTarget::Broker(broker)].into(),
+        ..WhatIf::default()
+    };
     let OperatorResponse::WhatIf(view) = what_if::answer(&cluster, &question, |_, _| ()) else {
         panic!("{broker} is unknown")
     };

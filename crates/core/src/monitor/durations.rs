@@ -30,10 +30,14 @@ pub struct DurationCounts {
 }
 
 impl DurationCounts {
-    /// Returns the mean of the durations that were added since an earlier copy. `None` if there are none.
+    /// Returns the mean of the durations that were added since an earlier copy. `None` if there are
+    /// none.
     pub(super) fn mean_since(&self, earlier: Option<&Self>) -> Option<Duration> {
-        let (count, sum) = earlier.map_or((0, Duration::ZERO), |earlier| (earlier.count, earlier.sum));
-        self.sum.saturating_sub(sum).checked_div(u32::try_from(self.count.saturating_sub(count)).ok()?)
+        let (count, sum) =
+            earlier.map_or((0, Duration::ZERO), |earlier| (earlier.count, earlier.sum));
+        self.sum
+            .saturating_sub(sum)
+            .checked_div(u32::try_from(self.count.saturating_sub(count)).ok()?)
     }
 
     pub(super) fn add(&mut self, duration: Duration) {
@@ -64,18 +68,39 @@ pub enum FailoverPhase {
 pub(super) fn add_phases(phases: &mut BTreeMap<FailoverPhase, DurationCounts>, outcome: &Outcome) {
     let last = |is_end: fn(FailoverStage) -> bool| {
         let ends = outcome.timeline.iter().filter(|entry| is_end(entry.stage));
-        ends.map(|TimelineEntry { after_us, .. }| Duration::from_micros(*after_us)).max()
+        ends.map(|TimelineEntry { after_us, .. }| Duration::from_micros(*after_us))
+            .max()
     };
     let ends = [
-        (FailoverPhase::Agree, last(|stage| stage == FailoverStage::Confirmed)),
-        (FailoverPhase::Commit, last(|stage| stage == FailoverStage::Committed)),
-        (FailoverPhase::Act, last(|stage| matches!(stage, FailoverStage::Answered(_)))),
-        (FailoverPhase::Verify, last(|stage| matches!(stage, FailoverStage::Verified | FailoverStage::VerifiedByOne))),
+        (
+            FailoverPhase::Agree,
+            last(|stage| stage == FailoverStage::Confirmed),
+        ),
+        (
+            FailoverPhase::Commit,
+            last(|stage| stage == FailoverStage::Committed),
+        ),
+        (
+            FailoverPhase::Act,
+            last(|stage| matches!(stage, FailoverStage::Answered(_))),
+        ),
+        (
+            FailoverPhase::Verify,
+            last(|stage| {
+                matches!(
+                    stage,
+                    FailoverStage::Verified | FailoverStage::VerifiedByOne
+                )
+            }),
+        ),
     ];
     let mut begin = Duration::ZERO;
     for (phase, end) in ends {
         let Some(end) = end else { return };
-        phases.entry(phase).or_default().add(end.saturating_sub(begin));
+        phases
+            .entry(phase)
+            .or_default()
+            .add(end.saturating_sub(begin));
         begin = end;
     }
 }
@@ -89,16 +114,34 @@ mod tests {
     #[test]
     fn phases_of_a_failover_add_up_to_its_duration() {
         let mut monitor = Monitor::default();
-        history().iter().for_each(|(_, record)| monitor.note_record(record));
-        let phases: Vec<(&str, u128)> =
-            monitor.failover_times.iter().map(|(phase, times)| (phase.into(), times.sum.as_micros())).collect();
-        assert_eq!(phases, [("agree", 31_400), ("commit", 3_500), ("act", 26_100), ("verify", 149_750)]);
+        history()
+            .iter()
+            .for_each(|(_, record)| monitor.note_record(record));
+        let phases: Vec<(&str, u128)> = monitor
+            .failover_times
+            .iter()
+            .map(|(phase, times)| (phase.into(), times.sum.as_micros()))
+            .collect();
+        assert_eq!(
+            phases,
+            [
+                ("agree", 31_400),
+                ("commit", 3_500),
+                ("act", 26_100),
+                ("verify", 149_750)
+            ]
+        );
     }
 
     #[test]
     fn duration_above_all_buckets_is_only_counted() {
         let mut times = DurationCounts::default();
-        [1, 2, 5000, 5001].iter().for_each(|ms| times.add(Duration::from_millis(*ms)));
-        assert_eq!((times.buckets, times.count), ([1, 1, 0, 0, 0, 0, 0, 0, 0, 1], 4));
+        [1, 2, 5000, 5001]
+            .iter()
+            .for_each(|ms| times.add(Duration::from_millis(*ms)));
+        assert_eq!(
+            (times.buckets, times.count),
+            ([1, 1, 0, 0, 0, 0, 0, 0, 0, 1], 4)
+        );
     }
 }

@@ -13,7 +13,9 @@ use crate::kafka::timing::METADATA_DELAY_MAX;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::observation::{ConnectionEvent, TopicSettings};
 use tanist_model::operator::TopicName;
-use tanist_model::operator::event::{ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState};
+use tanist_model::operator::event::{
+    ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState,
+};
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Partition, PartitionRange, Topology};
@@ -39,9 +41,9 @@ pub struct ClusterState {
 
 /// Keeps a broker with old metadata from undoing what others have shown.
 ///
-/// Each reading asks other brokers, and they learn of a change at different times. So a new topic can be missing in the next
-/// reading, and a deleted one can appear again. But a single broker never goes back, Kafka never uses the ID of a topic again,
-/// and it cannot remove partitions.
+/// Each reading asks other brokers, and they learn of a change at different times. So a new topic
+/// can be missing in the next reading, and a deleted one can appear again. But a single broker
+/// never goes back, Kafka never uses the ID of a topic again, and it cannot remove partitions.
 #[derive(Debug, Default)]
 pub struct LateReadings {
     missing: BTreeMap<TopicId, MissingTopic>,
@@ -52,41 +54,67 @@ pub struct LateReadings {
 #[derive(Debug)]
 struct MissingTopic {
     since: Timestamp,
-    /// The sources of the last reading with the topic, except those that have lacked it since. At least one of them knew it.
+    /// The sources of the last reading with the topic, except those that have lacked it since. At
+    /// least one of them knew it.
     not_asked_again: BTreeSet<BrokerId>,
 }
 
 impl LateReadings {
-    /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps deleted topics out.
+    /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps
+    /// deleted topics out.
     pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState) {
         let (now, topics) = (state.read_at, &state.topology.topics);
         self.deleted.retain(|id, (at, lacking)| {
             if !topics.contains_key(id) {
                 lacking.extend(&state.sources);
             }
-            // If brokers show the topic again, they had only hidden it, because Tanist lacked the right to describe it.
+            // If brokers show the topic again, they had only hidden it, because Tanist lacked the
+            // right to describe it.
             let is_back = topics.contains_key(id) && state.sources.is_subset(lacking);
             !is_back && now.since(*at) < DELETED_KEPT_FOR
         });
         self.missing.retain(|id, _| !topics.contains_key(id));
-        let is_new = |id: &TopicId| !last.topology.topics.contains_key(id) && !self.deleted.contains_key(id);
-        let new_names: BTreeSet<&String> =
-            topics.iter().filter(|(id, _)| is_new(id)).map(|(_, topic)| &topic.name).collect();
-        for (id, topic) in last.topology.topics.iter().filter(|(id, _)| !topics.contains_key(id)) {
-            let new = || MissingTopic { since: now, not_asked_again: last.sources.clone() };
+        let is_new =
+            |id: &TopicId| !last.topology.topics.contains_key(id) && !self.deleted.contains_key(id);
+        let new_names: BTreeSet<&String> = topics
+            .iter()
+            .filter(|(id, _)| is_new(id))
+            .map(|(_, topic)| &topic.name)
+            .collect();
+        for (id, topic) in last
+            .topology
+            .topics
+            .iter()
+            .filter(|(id, _)| !topics.contains_key(id))
+        {
+            let new = || MissingTopic {
+                since: now,
+                not_asked_again: last.sources.clone(),
+            };
             let missing = self.missing.entry(*id).or_insert_with(new);
-            missing.not_asked_again.retain(|broker| !state.sources.contains(broker));
+            missing
+                .not_asked_again
+                .retain(|broker| !state.sources.contains(broker));
             // In a large cluster, it takes minutes until the same brokers are asked again.
-            let is_certain = missing.not_asked_again.is_empty() || METADATA_DELAY_MAX <= now.since(missing.since);
+            let is_certain = missing.not_asked_again.is_empty()
+                || METADATA_DELAY_MAX <= now.since(missing.since);
             if is_certain || new_names.contains(&topic.name) {
                 self.missing.remove(id);
                 self.deleted.insert(*id, (now, state.sources.clone()));
             }
         }
-        if self.deleted.keys().any(|id| state.topology.topics.contains_key(id)) {
+        if self
+            .deleted
+            .keys()
+            .any(|id| state.topology.topics.contains_key(id))
+        {
             let topology = Arc::make_mut(&mut state.topology);
-            topology.topics.retain(|id, _| !self.deleted.contains_key(id));
-            topology.partitions.retain(|id, _| !self.deleted.contains_key(&id.topic));
+            topology
+                .topics
+                .retain(|id, _| !self.deleted.contains_key(id));
+            topology
+                .partitions
+                .retain(|id, _| !self.deleted.contains_key(&id.topic));
         }
         if !Arc::ptr_eq(&state.topology, &last.topology) {
             self.add_lacking(&mut state.topology, &last.topology);
@@ -94,21 +122,31 @@ impl LateReadings {
     }
 
     fn add_lacking(&self, topology: &mut Arc<Topology>, last: &Topology) {
-        for (id, topic) in last.topics.iter().filter(|(id, _)| !self.deleted.contains_key(id)) {
+        for (id, topic) in last
+            .topics
+            .iter()
+            .filter(|(id, _)| !self.deleted.contains_key(id))
+        {
             let partitions = || last.partitions.range(PartitionId::all_of(*id));
-            if partitions().next_back().is_some_and(|(newest, _)| !topology.partitions.contains_key(newest)) {
+            if partitions()
+                .next_back()
+                .is_some_and(|(newest, _)| !topology.partitions.contains_key(newest))
+            {
                 let topology = Arc::make_mut(topology);
                 topology.topics.entry(*id).or_insert_with(|| topic.clone());
                 for (id, partition) in partitions() {
-                    topology.partitions.entry(*id).or_insert_with(|| partition.clone());
+                    topology
+                        .partitions
+                        .entry(*id)
+                        .or_insert_with(|| partition.clone());
                 }
             }
         }
     }
 }
 
-/// Counts how often the process of each broker has ended. Unlike a broker that pauses, it then refuses connections while
-/// it is fenced.
+/// Counts how often the process of each broker has ended. Unlike a broker that pauses, it then
+/// refuses connections while it is fenced.
 #[derive(Debug, Default)]
 pub(super) struct EndedProcesses {
     /// The brokers that have accepted no connection since then.
@@ -118,7 +156,9 @@ pub(super) struct EndedProcesses {
 
 impl EndedProcesses {
     pub(super) fn note(&mut self, broker: BrokerId, event: ConnectionEvent, readings: &Readings) {
-        let is_fenced = readings.topology().is_some_and(|topology| !topology.is_active(broker));
+        let is_fenced = readings
+            .topology()
+            .is_some_and(|topology| !topology.is_active(broker));
         if event == ConnectionEvent::Refused && is_fenced && self.ended.insert(broker) {
             *self.counts.entry(broker).or_default() += 1;
         } else if event == ConnectionEvent::Opened {
@@ -154,8 +194,14 @@ impl Monitor {
     /// Returns the current state of a partition.
     pub fn partition(&self, name: &NamedPartition) -> Option<&Partition> {
         let topology = self.readings.topology()?;
-        let (topic, _) = topology.topics.iter().find(|(_, topic)| topic.name == name.topic)?;
-        topology.partitions.get(&PartitionId { topic: *topic, number: name.number })
+        let (topic, _) = topology
+            .topics
+            .iter()
+            .find(|(_, topic)| topic.name == name.topic)?;
+        topology.partitions.get(&PartitionId {
+            topic: *topic,
+            number: name.number,
+        })
     }
 }
 
@@ -170,7 +216,8 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
     if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(broker_changes(&before.topology, &after.topology));
     }
-    let has_ended = |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
+    let has_ended =
+        |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
     let ended = after.ended_processes.iter().filter(has_ended);
     found.extend(ended.map(|(broker, _)| ClusterChange::BrokerEnded { broker: *broker }));
     if !Arc::ptr_eq(&before.topology, &after.topology) {
@@ -185,12 +232,26 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
 
 fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
     let mut found = Vec::new();
-    let brokers: BTreeSet<BrokerId> = before.brokers.keys().chain(after.brokers.keys()).copied().collect();
+    let brokers: BTreeSet<BrokerId> = before
+        .brokers
+        .keys()
+        .chain(after.brokers.keys())
+        .copied()
+        .collect();
     for broker in brokers {
         let (old, new) = (before.brokers.get(&broker), after.brokers.get(&broker));
         // Kafka 3.9 does not list fenced brokers, so their state is unknown.
-        let state = |state| if state == BrokerState::Unknown { BrokerState::Fenced } else { state };
-        let (from, to) = (old.map(|old| state(old.state)), new.map(|new| state(new.state)));
+        let state = |state| {
+            if state == BrokerState::Unknown {
+                BrokerState::Fenced
+            } else {
+                state
+            }
+        };
+        let (from, to) = (
+            old.map(|old| state(old.state)),
+            new.map(|new| state(new.state)),
+        );
         if from != to {
             found.push(ClusterChange::Broker { broker, from, to });
         }
@@ -201,21 +262,33 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
 fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
     let counts = |topology: &Topology| {
         let mut counts: BTreeMap<TopicId, u32> = BTreeMap::new();
-        topology.partitions.keys().for_each(|id| *counts.entry(id.topic).or_default() += 1);
+        topology
+            .partitions
+            .keys()
+            .for_each(|id| *counts.entry(id.topic).or_default() += 1);
         counts
     };
     let (old_counts, new_counts) = (counts(before), counts(after));
-    let deleted = before.topics.iter().filter(|(id, _)| !after.topics.contains_key(id));
-    let mut found: Vec<_> =
-        deleted.map(|(_, topic)| ClusterChange::TopicDeleted { topic: topic.name.clone() }).collect();
+    let deleted = before
+        .topics
+        .iter()
+        .filter(|(id, _)| !after.topics.contains_key(id));
+    let mut found: Vec<_> = deleted
+        .map(|(_, topic)| ClusterChange::TopicDeleted {
+            topic: topic.name.clone(),
+        })
+        .collect();
     for (id, topic) in &after.topics {
         let to = new_counts.get(id).copied().unwrap_or_default();
         let topic = topic.name.clone();
         match old_counts.get(id).copied() {
-            None if !before.topics.contains_key(id) => {
-                found.push(ClusterChange::TopicCreated { topic, partitions: to })
+            None if !before.topics.contains_key(id) => found.push(ClusterChange::TopicCreated {
+                topic,
+                partitions: to,
+            }),
+            Some(from) if from < to => {
+                found.push(ClusterChange::PartitionsAdded { topic, from, to })
             }
-            Some(from) if from < to => found.push(ClusterChange::PartitionsAdded { topic, from, to }),
             Some(_) | None => {}
         }
     }
@@ -227,35 +300,72 @@ type Groups<K> = BTreeMap<K, Vec<PartitionId>>;
 
 fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
     let mut leaders: Groups<(Option<BrokerId>, Option<BrokerId>)> = Groups::new();
-    let [mut left_isr, mut joined_isr, mut removed, mut added]: [Groups<BrokerId>; 4] = Default::default();
+    let [mut left_isr, mut joined_isr, mut removed, mut added]: [Groups<BrokerId>; 4] =
+        Default::default();
     for (id, old, new) in partitions_in_both(before, after) {
         if old.leader != new.leader {
-            leaders.entry((old.leader, new.leader)).or_default().push(*id);
+            leaders
+                .entry((old.leader, new.leader))
+                .or_default()
+                .push(*id);
         }
         if old.isr != new.isr {
-            old.isr.difference(&new.isr).for_each(|broker| left_isr.entry(*broker).or_default().push(*id));
-            new.isr.difference(&old.isr).for_each(|broker| joined_isr.entry(*broker).or_default().push(*id));
+            old.isr
+                .difference(&new.isr)
+                .for_each(|broker| left_isr.entry(*broker).or_default().push(*id));
+            new.isr
+                .difference(&old.isr)
+                .for_each(|broker| joined_isr.entry(*broker).or_default().push(*id));
         }
         if old.replicas != new.replicas {
             let only_in = |one: &[BrokerId], other: &[BrokerId]| -> Vec<BrokerId> {
-                one.iter().filter(|broker| !other.contains(broker)).copied().collect()
+                one.iter()
+                    .filter(|broker| !other.contains(broker))
+                    .copied()
+                    .collect()
             };
-            let (gone, new) = (only_in(&old.replicas, &new.replicas), only_in(&new.replicas, &old.replicas));
-            gone.into_iter().for_each(|broker| removed.entry(broker).or_default().push(*id));
-            new.into_iter().for_each(|broker| added.entry(broker).or_default().push(*id));
+            let (gone, new) = (
+                only_in(&old.replicas, &new.replicas),
+                only_in(&new.replicas, &old.replicas),
+            );
+            gone.into_iter()
+                .for_each(|broker| removed.entry(broker).or_default().push(*id));
+            new.into_iter()
+                .for_each(|broker| added.entry(broker).or_default().push(*id));
         }
     }
     let named = |partitions: Vec<PartitionId>| with_names(after, &partitions);
-    let leaders =
-        leaders.into_iter().map(|((from, to), ids)| ClusterChange::Leaders { from, to, partitions: named(ids) });
+    let leaders = leaders
+        .into_iter()
+        .map(|((from, to), ids)| ClusterChange::Leaders {
+            from,
+            to,
+            partitions: named(ids),
+        });
     let mut found: Vec<ClusterChange> = leaders.collect();
-    let mut add = |groups: Groups<BrokerId>, change: fn(BrokerId, NamedPartitions) -> ClusterChange| {
-        found.extend(groups.into_iter().map(|(broker, ids)| change(broker, named(ids))));
+    let mut add = |groups: Groups<BrokerId>,
+                   change: fn(BrokerId, NamedPartitions) -> ClusterChange| {
+        found.extend(
+            groups
+                .into_iter()
+                .map(|(broker, ids)| change(broker, named(ids))),
+        );
     };
-    add(left_isr, |broker, partitions| ClusterChange::LeftIsr { broker, partitions });
-    add(joined_isr, |broker, partitions| ClusterChange::JoinedIsr { broker, partitions });
-    add(added, |broker, partitions| ClusterChange::ReplicasAdded { broker, partitions });
-    add(removed, |broker, partitions| ClusterChange::ReplicasRemoved { broker, partitions });
+    add(left_isr, |broker, partitions| ClusterChange::LeftIsr {
+        broker,
+        partitions,
+    });
+    add(joined_isr, |broker, partitions| ClusterChange::JoinedIsr {
+        broker,
+        partitions,
+    });
+    add(added, |broker, partitions| ClusterChange::ReplicasAdded {
+        broker,
+        partitions,
+    });
+    add(removed, |broker, partitions| {
+        ClusterChange::ReplicasRemoved { broker, partitions }
+    });
     found
 }
 
@@ -263,10 +373,13 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
 fn with_names(topology: &Topology, partitions: &[PartitionId]) -> NamedPartitions {
     let mut named = NamedPartitions::new();
     for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
-        let topic = of_topic.first().and_then(|id| topology.topics.get(&id.topic));
+        let topic = of_topic
+            .first()
+            .and_then(|id| topology.topics.get(&id.topic));
         let Some(topic) = topic else { continue };
         let runs = of_topic.chunk_by(|one, next| one.number.checked_add(1) == Some(next.number));
-        let ranges = runs.filter_map(|run| Some(PartitionRange(run.first()?.number, run.last()?.number)));
+        let ranges =
+            runs.filter_map(|run| Some(PartitionRange(run.first()?.number, run.last()?.number)));
         named.insert(topic.name.clone(), ranges.collect());
     }
     named
@@ -276,9 +389,14 @@ fn with_names(topology: &Topology, partitions: &[PartitionId]) -> NamedPartition
 fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange> {
     let mut found = Vec::new();
     for (id, settings) in after.topic_settings.iter() {
-        let (Some(old), Some(topic)) = (before.topic_settings.get(id), after.topology.topics.get(id)) else { continue };
-        let changed =
-            settings.iter().filter_map(|(name, to)| Some((name, old.get(name).filter(|from| *from != to)?, to)));
+        let (Some(old), Some(topic)) =
+            (before.topic_settings.get(id), after.topology.topics.get(id))
+        else {
+            continue;
+        };
+        let changed = settings
+            .iter()
+            .filter_map(|(name, to)| Some((name, old.get(name).filter(|from| *from != to)?, to)));
         found.extend(changed.map(|(name, from, to)| ClusterChange::TopicSetting {
             topic: topic.name.clone(),
             name: name.clone(),
@@ -291,11 +409,19 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
 
 /// Returns the event if it matches, with only the partitions that match.
 pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEvent> {
-    let EventFilter { since: _, topic, partition, broker } = filter;
+    let EventFilter {
+        since: _,
+        topic,
+        partition,
+        broker,
+    } = filter;
     let is_broker = |candidate: BrokerId| broker.is_none_or(|wanted| wanted == candidate);
     let is_topic = |candidate: &str| {
         let partition = partition.as_ref().map(|partition| partition.topic.as_str());
-        [topic.as_ref().map(TopicName::text), partition].into_iter().flatten().all(|wanted| wanted == candidate)
+        [topic.as_ref().map(TopicName::text), partition]
+            .into_iter()
+            .flatten()
+            .all(|wanted| wanted == candidate)
     };
     let is_about_topics = topic.is_some() || partition.is_some();
     let keep = |partitions: &mut NamedPartitions| {
@@ -312,17 +438,23 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
         !partitions.is_empty()
     };
     let matches = match &mut event.change {
-        ClusterChange::Started { .. } | ClusterChange::Controller { .. } => !is_about_topics && broker.is_none(),
+        ClusterChange::Started { .. } | ClusterChange::Controller { .. } => {
+            !is_about_topics && broker.is_none()
+        }
         ClusterChange::Broker { broker, .. } | ClusterChange::BrokerEnded { broker } => {
             !is_about_topics && is_broker(*broker)
         }
-        ClusterChange::Leaders { from, to, partitions } => {
-            (broker.is_none() || *from == *broker || *to == *broker) && keep(partitions)
-        }
+        ClusterChange::Leaders {
+            from,
+            to,
+            partitions,
+        } => (broker.is_none() || *from == *broker || *to == *broker) && keep(partitions),
         ClusterChange::LeftIsr { broker, partitions }
         | ClusterChange::JoinedIsr { broker, partitions }
         | ClusterChange::ReplicasAdded { broker, partitions }
-        | ClusterChange::ReplicasRemoved { broker, partitions } => is_broker(*broker) && keep(partitions),
+        | ClusterChange::ReplicasRemoved { broker, partitions } => {
+            is_broker(*broker) && keep(partitions)
+        }
         ClusterChange::TopicCreated { topic, .. }
         | ClusterChange::TopicDeleted { topic }
         | ClusterChange::PartitionsAdded { topic, .. }
@@ -333,8 +465,14 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
 
 /// Returns who led a partition at a time, by undoing the later changes.
 ///
-/// `events` are all recorded changes of this partition, in their order, and `now` is its current state.
-pub fn past_state(number: i32, at_wall_ms: u64, events: &[ClusterEvent], now: Option<&Partition>) -> PastState {
+/// `events` are all recorded changes of this partition, in their order, and `now` is its current
+/// state.
+pub fn past_state(
+    number: i32,
+    at_wall_ms: u64,
+    events: &[ClusterEvent],
+    now: Option<&Partition>,
+) -> PastState {
     let mut leader = now.map(|partition| partition.leader);
     let mut isr = now.map(|partition| partition.isr.clone());
     let (mut since_wall_ms, mut until_wall_ms) = (None, None);
@@ -346,13 +484,23 @@ pub fn past_state(number: i32, at_wall_ms: u64, events: &[ClusterEvent], now: Op
         };
         if at_wall_ms < *wall_ms {
             match change {
-                _ if creates => return PastState::NotCreated { created_wall_ms: *wall_ms },
-                ClusterChange::Leaders { from, .. } => (leader, until_wall_ms) = (Some(*from), Some(*wall_ms)),
-                ClusterChange::TopicDeleted { .. } => (leader, isr, until_wall_ms) = (None, None, Some(*wall_ms)),
+                _ if creates => {
+                    return PastState::NotCreated {
+                        created_wall_ms: *wall_ms,
+                    };
+                }
+                ClusterChange::Leaders { from, .. } => {
+                    (leader, until_wall_ms) = (Some(*from), Some(*wall_ms))
+                }
+                ClusterChange::TopicDeleted { .. } => {
+                    (leader, isr, until_wall_ms) = (None, None, Some(*wall_ms))
+                }
                 ClusterChange::LeftIsr { broker, .. } => {
                     isr.iter_mut().for_each(|isr| _ = isr.insert(*broker));
                 }
-                ClusterChange::JoinedIsr { broker, .. } => isr.iter_mut().for_each(|isr| _ = isr.remove(broker)),
+                ClusterChange::JoinedIsr { broker, .. } => {
+                    isr.iter_mut().for_each(|isr| _ = isr.remove(broker))
+                }
                 _ => {}
             }
         } else if let ClusterChange::Leaders { to, .. } = change {
@@ -364,7 +512,12 @@ pub fn past_state(number: i32, at_wall_ms: u64, events: &[ClusterEvent], now: Op
             break;
         }
     }
-    leader.map_or(PastState::Unknown, |leader| PastState::Known { leader, isr, since_wall_ms, until_wall_ms })
+    leader.map_or(PastState::Unknown, |leader| PastState::Known {
+        leader,
+        isr,
+        since_wall_ms,
+        until_wall_ms,
+    })
 }
 
 #[cfg(test)]
@@ -393,8 +546,10 @@ mod tests {
         let mut after = state(&format!("{BROKERS}{after}"));
         let before = state(&format!("{BROKERS}{before}"));
         after.topic_settings = Arc::clone(&before.topic_settings);
-        let changes: Vec<String> =
-            changes(&before, &after).iter().map(|change| serde_json::to_string(change).unwrap()).collect();
+        let changes: Vec<String> = changes(&before, &after)
+            .iter()
+            .map(|change| serde_json::to_string(change).unwrap())
+            .collect();
         assert_eq!(changes, expected);
     }
 
@@ -402,7 +557,10 @@ mod tests {
     fn partitions_with_the_same_change_share_an_event() {
         check(
             "p0..p9 led b1 of 1,2,3 isr 1,2,3\n",
-            "broker b1 fenced\np0..p4 led b2 of 1,2,3 isr 2,3\np5 led b3 of 1,2,3 isr 2,3\np6..p9 led b2 of 1,2,3 isr 2,3\n",
+            "broker b1 fenced\n\
+             p0..p4 led b2 of 1,2,3 isr 2,3\n\
+             p5 led b3 of 1,2,3 isr 2,3\n\
+             p6..p9 led b2 of 1,2,3 isr 2,3\n",
             &[
                 r#"{"broker":{"broker":1,"from":"active","to":"fenced"}}"#,
                 r#"{"leaders":{"from":1,"to":2,"partitions":{"t1":[[0,4],[6,9]]}}}"#,
@@ -427,20 +585,46 @@ mod tests {
                 r#"{"replicas_removed":{"broker":2,"partitions":{"t1":[[0,3]]}}}"#,
             ],
         );
-        check("", "p0..p3 led b1 of 1,2 isr 1,2\n", &[r#"{"topic_created":{"topic":"t1","partitions":4}}"#]);
+        check(
+            "",
+            "p0..p3 led b1 of 1,2 isr 1,2\n",
+            &[r#"{"topic_created":{"topic":"t1","partitions":4}}"#],
+        );
     }
 
-    /// Each reading has its source and the partitions of t1. Returns the events, each with the number of its reading.
+    /// Each reading has its source and the partitions of t1. Returns the events, each with the
+    /// number of its reading.
     fn events_of(readings: &[(i32, &str)], seconds_between: u64) -> Vec<String> {
         let (mut late, mut last, mut told) = (LateReadings::default(), state(BROKERS), Vec::new());
         for (number, (source, partitions)) in (0..).zip(readings) {
-            let text = if partitions.is_empty() { String::new() } else { format!("{partitions} led b1 of 1 isr 1") };
-            let (sources, topic_settings) = ([BrokerId(*source)].into(), Arc::clone(&last.topic_settings));
+            let text = if partitions.is_empty() {
+                String::new()
+            } else {
+                format!("{partitions} led b1 of 1 isr 1")
+            };
+            let (sources, topic_settings) =
+                ([BrokerId(*source)].into(), Arc::clone(&last.topic_settings));
             let read_at = Timestamp(0).plus(Duration::from_secs(number * seconds_between));
-            let mut next = ClusterState { sources, read_at, topic_settings, ..state(&format!("{BROKERS}{text}")) };
+            let mut next = ClusterState {
+                sources,
+                read_at,
+                topic_settings,
+                ..state(&format!("{BROKERS}{text}"))
+            };
             late.correct(&mut next, &last);
-            let kind = |change| serde_json::to_string(&change).unwrap().split('"').nth(1).unwrap().to_owned();
-            told.extend(changes(&last, &next).into_iter().map(|change| format!("{number} {}", kind(change))));
+            let kind = |change| {
+                serde_json::to_string(&change)
+                    .unwrap()
+                    .split('"')
+                    .nth(1)
+                    .unwrap()
+                    .to_owned()
+            };
+            told.extend(
+                changes(&last, &next)
+                    .into_iter()
+                    .map(|change| format!("{number} {}", kind(change))),
+            );
             last = next;
         }
         told
@@ -448,14 +632,33 @@ mod tests {
 
     #[test]
     fn brokers_with_old_metadata_cause_no_events() {
-        let created = [(1, "p0"), (2, ""), (3, ""), (1, "p0..p1"), (2, "p0"), (3, "p0..p1")];
-        assert_eq!(events_of(&created, 1), ["0 topic_created", "3 partitions_added"]);
+        let created = [
+            (1, "p0"),
+            (2, ""),
+            (3, ""),
+            (1, "p0..p1"),
+            (2, "p0"),
+            (3, "p0..p1"),
+        ];
+        assert_eq!(
+            events_of(&created, 1),
+            ["0 topic_created", "3 partitions_added"]
+        );
         let deleted = [(1, "p0"), (2, ""), (1, ""), (3, "p0"), (2, "")];
-        assert_eq!(events_of(&deleted, 1), ["0 topic_created", "2 topic_deleted"]);
+        assert_eq!(
+            events_of(&deleted, 1),
+            ["0 topic_created", "2 topic_deleted"]
+        );
         let hidden = [(1, "p0"), (1, ""), (2, ""), (2, "p0")];
-        assert_eq!(events_of(&hidden, 1), ["0 topic_created", "1 topic_deleted", "3 topic_created"]);
+        assert_eq!(
+            events_of(&hidden, 1),
+            ["0 topic_created", "1 topic_deleted", "3 topic_created"]
+        );
         let never_asked_again = [(1, "p0"), (2, ""), (3, ""), (2, "")];
-        assert_eq!(events_of(&never_asked_again, 20), ["0 topic_created", "3 topic_deleted"]);
+        assert_eq!(
+            events_of(&never_asked_again, 20),
+            ["0 topic_created", "3 topic_deleted"]
+        );
     }
 
     #[test]
@@ -464,32 +667,77 @@ mod tests {
         let mut after = state(&text);
         after.topic_settings = state(BROKERS).topic_settings;
         let changes = changes(&state(&text), &after);
-        let [ClusterChange::TopicSetting { topic, name, from, to }] = &changes[..] else { panic!("{changes:?}") };
-        assert_eq!([topic, name, from, to].map(String::as_str), ["t1", "retention.ms", "72", "51"]);
+        let [
+            ClusterChange::TopicSetting {
+                topic,
+                name,
+                from,
+                to,
+            },
+        ] = &changes[..]
+        else {
+            panic!("{changes:?}")
+        };
+        assert_eq!(
+            [topic, name, from, to].map(String::as_str),
+            ["t1", "retention.ms", "72", "51"]
+        );
     }
 
     #[test]
     fn filter_keeps_only_the_partitions_that_match() {
         let event = |change| ClusterEvent { wall_ms: 5, change };
         let partitions: NamedPartitions = [
-            ("a".to_owned(), vec![PartitionRange(0, 4), PartitionRange(7, 9)]),
+            (
+                "a".to_owned(),
+                vec![PartitionRange(0, 4), PartitionRange(7, 9)],
+            ),
             ("b".to_owned(), vec![PartitionRange(0, 0)]),
         ]
         .into();
-        let moved = event(ClusterChange::Leaders { from: Some(BrokerId(1)), to: Some(BrokerId(2)), partitions });
-        let all = EventFilter { since: std::time::Duration::ZERO, topic: None, partition: None, broker: None };
+        let moved = event(ClusterChange::Leaders {
+            from: Some(BrokerId(1)),
+            to: Some(BrokerId(2)),
+            partitions,
+        });
+        let all = EventFilter {
+            since: std::time::Duration::ZERO,
+            topic: None,
+            partition: None,
+            broker: None,
+        };
         let kept = |filter: EventFilter| match select(moved.clone(), &filter)?.change {
-            ClusterChange::Leaders { partitions, .. } => Some(serde_json::to_string(&partitions).unwrap()),
+            ClusterChange::Leaders { partitions, .. } => {
+                Some(serde_json::to_string(&partitions).unwrap())
+            }
             other => panic!("{other:?}"),
         };
-        assert_eq!(kept(all.clone()).unwrap(), r#"{"a":[[0,4],[7,9]],"b":[[0,0]]}"#);
-        assert_eq!(kept(EventFilter { topic: Some("b".parse().unwrap()), ..all.clone() }).unwrap(), r#"{"b":[[0,0]]}"#);
-        let of = |text: &str| EventFilter { partition: Some(text.parse().unwrap()), ..all.clone() };
+        assert_eq!(
+            kept(all.clone()).unwrap(),
+            r#"{"a":[[0,4],[7,9]],"b":[[0,0]]}"#
+        );
+        assert_eq!(
+            kept(EventFilter {
+                topic: Some("b".parse().unwrap()),
+                ..all.clone()
+            })
+            .unwrap(),
+            r#"{"b":[[0,0]]}"#
+        );
+        let of = |text: &str| EventFilter {
+            partition: Some(text.parse().unwrap()),
+            ..all.clone()
+        };
         assert_eq!(kept(of("a-8")).unwrap(), r#"{"a":[[8,8]]}"#);
         assert_eq!(kept(of("a-5")), None);
-        let by = |id| EventFilter { broker: Some(BrokerId(id)), ..all.clone() };
+        let by = |id| EventFilter {
+            broker: Some(BrokerId(id)),
+            ..all.clone()
+        };
         assert!(kept(by(2)).is_some() && kept(by(3)).is_none());
-        let started = event(ClusterChange::Started { last_seen_wall_ms: None });
+        let started = event(ClusterChange::Started {
+            last_seen_wall_ms: None,
+        });
         assert!(select(started.clone(), &all).is_some() && select(started, &by(2)).is_none());
     }
 

@@ -1,9 +1,12 @@
-//! Follows the consumer groups from one reading to the next, and reports how far each one is behind and why.
+//! Follows the consumer groups from one reading to the next, and reports how far each one is behind
+//! and why.
 //!
-//! Lag in time needs no right to read records. Tanist remembers when the end of each log passed which offset. For the time
-//! before it began to watch, it asks Kafka which offsets belong to some points in time.
+//! Lag in time needs no right to read records. Tanist remembers when the end of each log passed
+//! which offset. For the time before it began to watch, it asks Kafka which offsets belong to some
+//! points in time.
 //!
-//! All times here are wall-clock times, because Kafka's records have those. No decision depends on them.
+//! All times here are wall-clock times, because Kafka's records have those. No decision depends on
+//! them.
 
 mod cause;
 mod members;
@@ -34,16 +37,20 @@ use tanist_model::time::Timestamp;
 use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
 use unread::{Transactions, UnreadEvidence};
 
-/// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing about now.
+/// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing
+/// about now.
 const GAP_MAX: Duration = Duration::from_mins(10);
 
-/// One reading searches the past of at most this many partitions, because the brokers may have to read from their disks.
+/// One reading searches the past of at most this many partitions, because the brokers may have to
+/// read from their disks.
 const SEARCHES_MAX: usize = 500;
 
-/// While leaders or coordinators move, one reading can lack a partition or a group. So only this many in a row count.
+/// While leaders or coordinators move, one reading can lack a partition or a group. So only this
+/// many in a row count.
 const MISSES_MIN: u8 = 2;
 
-/// A group without members, or a topic that none of them reads, is probably no longer used after this time.
+/// A group without members, or a topic that none of them reads, is probably no longer used after
+/// this time.
 const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
 /// People who come to work in the morning should still learn of a jump in the night.
@@ -52,7 +59,8 @@ const JUMPS_KEPT_FOR: Duration = Duration::from_hours(24);
 /// Jumps in the partitions of a topic count as one if they follow each other within this time.
 const SAME_JUMP_WITHIN: Duration = Duration::from_mins(5);
 
-/// What the brokers have said about all groups. The commits were read before the logs, so no lag is negative.
+/// What the brokers have said about all groups. The commits were read before the logs, so no lag is
+/// negative.
 #[derive(Debug, Clone, Default)]
 pub struct GroupsReading {
     /// When the logs were read, in milliseconds since 1970 UTC.
@@ -72,7 +80,8 @@ pub struct DescribedGroup {
     pub state: GroupState,
     /// Each member with its partitions. `None` if Tanist does not know the group's protocol.
     pub members: Option<Vec<(Member, Vec<PartitionId>)>>,
-    /// Whether its consumers subscribe to whole topics. Others assign partitions themselves, and are never members.
+    /// Whether its consumers subscribe to whole topics. Others assign partitions themselves, and
+    /// are never members.
     pub subscribes: bool,
     pub commits: BTreeMap<PartitionId, Commit>,
 }
@@ -80,7 +89,8 @@ pub struct DescribedGroup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Commit {
     pub offset: Offset,
-    /// Most consumers add the leader epoch of the record that they have read (KIP-320). Tools that set offsets do not.
+    /// Most consumers add the leader epoch of the record that they have read (KIP-320). Tools that
+    /// set offsets do not.
     pub has_epoch: bool,
 }
 
@@ -94,10 +104,12 @@ pub struct LogRange {
     pub end: Offset,
 }
 
-/// For each partition, a time in milliseconds since 1970 UTC. Kafka is to name the first record from then on.
+/// For each partition, a time in milliseconds since 1970 UTC. Kafka is to name the first record
+/// from then on.
 pub type TimeQuestions = BTreeMap<PartitionId, u64>;
 
-/// The offset and the time of that record, or `None` if there is none. Partitions without an answer are missing.
+/// The offset and the time of that record, or `None` if there is none. Partitions without an answer
+/// are missing.
 pub type TimeAnswers = BTreeMap<PartitionId, Option<(Offset, u64)>>;
 
 /// What the node knows about the cluster apart from the groups.
@@ -114,10 +126,13 @@ impl DescribedGroup {
     /// Returns the partitions that the group reads or has read, with or without a commit.
     pub fn partitions(&self, topology: &Topology) -> BTreeSet<PartitionId> {
         let assigned = self.members.iter().flatten().flat_map(|(_, own)| own);
-        let mut partitions: BTreeSet<PartitionId> = self.commits.keys().chain(assigned).copied().collect();
+        let mut partitions: BTreeSet<PartitionId> =
+            self.commits.keys().chain(assigned).copied().collect();
         if self.subscribes {
             let topics: BTreeSet<TopicId> = partitions.iter().map(|id| id.topic).collect();
-            let all = topics.into_iter().flat_map(|topic| topology.partitions.range(PartitionId::all_of(topic)));
+            let all = topics
+                .into_iter()
+                .flat_map(|topic| topology.partitions.range(PartitionId::all_of(topic)));
             partitions.extend(all.map(|(id, _)| *id));
         }
         partitions
@@ -127,7 +142,12 @@ impl DescribedGroup {
 impl GroupContext {
     fn transactions(&self) -> Transactions {
         // Kafka hides both topics from users that may not describe them.
-        let exists = |name| self.topology.topics.values().any(|topic| topic.name == name);
+        let exists = |name| {
+            self.topology
+                .topics
+                .values()
+                .any(|topic| topic.name == name)
+        };
         if exists(OFFSETS_TOPIC) && !exists(TRANSACTIONS_TOPIC) {
             Transactions::NeverUsed
         } else {
@@ -149,8 +169,8 @@ impl Monitor {
     }
 }
 
-/// Pass each reading to [`Self::note_logs`], then Kafka's answers to [`Self::note_past`] while that has questions, and then
-/// the reading to [`Self::report`].
+/// Pass each reading to [`Self::note_logs`], then Kafka's answers to [`Self::note_past`] while that
+/// has questions, and then the reading to [`Self::report`].
 #[derive(Debug, Default)]
 pub struct GroupMonitor {
     now: Timestamp,
@@ -158,7 +178,8 @@ pub struct GroupMonitor {
     logs: BTreeMap<PartitionId, LeaderLog>,
     /// The offsets whose times are being searched.
     searches: BTreeMap<PartitionId, Offset>,
-    /// The partitions whose search has had an answer, but has not found the time yet. No second search begins for them.
+    /// The partitions whose search has had an answer, but has not found the time yet. No second
+    /// search begins for them.
     already_searched: BTreeSet<PartitionId>,
     pings: Pings,
     transactions: Transactions,
@@ -176,7 +197,8 @@ struct Group {
     misses: u8,
     /// The last reading at which no partition was behind.
     kept_up_at: Timestamp,
-    /// How many readings have shown new commits since it last had members. Its consumers then assign partitions themselves.
+    /// How many readings have shown new commits since it last had members. Its consumers then
+    /// assign partitions themselves.
     commits_without_members: u8,
     /// The newest jump of each kind in each topic: its records, and when it last grew.
     jumps: BTreeMap<(TopicId, JumpKind), (u64, Timestamp)>,
@@ -191,7 +213,8 @@ struct Uncommitted {
 }
 
 impl GroupMonitor {
-    /// Notes where the logs end. Returns what to ask Kafka about the past of those with older unread records.
+    /// Notes where the logs end. Returns what to ask Kafka about the past of those with older
+    /// unread records.
     pub fn note_logs(&mut self, reading: &GroupsReading, context: &GroupContext) -> TimeQuestions {
         let now = timestamp(reading.wall_ms);
         if now < self.now || GAP_MAX < now.since(self.now) {
@@ -202,9 +225,12 @@ impl GroupMonitor {
         for (name, found) in &reading.groups {
             let known = self.groups.get(name);
             for (id, commit) in &found.commits {
-                let Some(range) = reading.logs.get(id).copied() else { continue };
+                let Some(range) = reading.logs.get(id).copied() else {
+                    continue;
+                };
                 let position = known.and_then(|group| group.positions.get(id));
-                let evidence = position.map_or_else(UnreadEvidence::default, |position| position.evidence);
+                let evidence =
+                    position.map_or_else(UnreadEvidence::default, |position| position.evidence);
                 let oldest = evidence.oldest_unread(commit.offset, range, self.transactions);
                 let (lowest, _) = slowest.entry(*id).or_insert((oldest, range));
                 *lowest = oldest.min(*lowest);
@@ -222,37 +248,70 @@ impl GroupMonitor {
             }
         }
         unknown.sort_unstable();
-        self.searches = unknown.into_iter().take(SEARCHES_MAX).map(|(_, id, offset)| (id, offset)).collect();
+        self.searches = unknown
+            .into_iter()
+            .take(SEARCHES_MAX)
+            .map(|(_, id, offset)| (id, offset))
+            .collect();
         self.questions()
     }
 
     /// Notes the answers to the last questions, and returns the next ones.
     pub fn note_past(&mut self, answers: &TimeAnswers) -> TimeQuestions {
-        let Self { now, logs, searches, already_searched, .. } = self;
+        let Self {
+            now,
+            logs,
+            searches,
+            already_searched,
+            ..
+        } = self;
         searches.retain(|id, offset| {
-            let Some((log, next_record)) = logs.get_mut(id).zip(answers.get(id)) else { return false };
+            let Some((log, next_record)) = logs.get_mut(id).zip(answers.get(id)) else {
+                return false;
+            };
             already_searched.insert(*id);
-            log.note_past(*offset, *now, next_record.map(|(offset, wall_ms)| (offset, timestamp(wall_ms))))
+            log.note_past(
+                *offset,
+                *now,
+                next_record.map(|(offset, wall_ms)| (offset, timestamp(wall_ms))),
+            )
         });
         self.questions()
     }
 
     fn questions(&self) -> TimeQuestions {
         let question = |(id, offset): (&PartitionId, &Offset)| {
-            Some((*id, wall_ms(self.logs.get(id)?.time_to_look_up(*offset, self.now)?)))
+            Some((
+                *id,
+                wall_ms(self.logs.get(id)?.time_to_look_up(*offset, self.now)?),
+            ))
         };
         self.searches.iter().filter_map(question).collect()
     }
 
     /// Notes the members and commits of the groups, and judges each group.
-    pub fn report(&mut self, reading: GroupsReading, context: &GroupContext, cost: ReadingCost) -> GroupReport {
+    pub fn report(
+        &mut self,
+        reading: GroupsReading,
+        context: &GroupContext,
+        cost: ReadingCost,
+    ) -> GroupReport {
         let (now, topology) = (self.now, &context.topology);
         self.pings.note(&context.response_times, now);
         let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
-        self.groups.values_mut().for_each(|group| group.misses = group.misses.saturating_add(1));
+        self.groups
+            .values_mut()
+            .for_each(|group| group.misses = group.misses.saturating_add(1));
         for (name, found) in reading.groups {
-            let logs = Logs { ranges: &reading.logs, histories: &self.logs, transactions: self.transactions };
-            self.groups.entry(name).or_default().note(found, logs, topology, now);
+            let logs = Logs {
+                ranges: &reading.logs,
+                histories: &self.logs,
+                transactions: self.transactions,
+            };
+            self.groups
+                .entry(name)
+                .or_default()
+                .note(found, logs, topology, now);
         }
         let mut views = Vec::new();
         self.groups.retain(|name, group| {
@@ -266,11 +325,22 @@ impl GroupMonitor {
             views.push(group.view(name, coordinator, &kafka, now));
             true
         });
-        self.logs.retain(|id, _| topology.partitions.contains_key(id));
-        self.already_searched.retain(|id| topology.partitions.contains_key(id));
-        let log_starts = reading.logs.iter().map(|(id, range)| (*id, range.start)).collect();
-        let (denied, silent_brokers, read_wall_ms) = (reading.denied, reading.silent_brokers, reading.wall_ms);
-        let GroupContext { shows_all, no_offsets_topic, .. } = *context;
+        self.logs
+            .retain(|id, _| topology.partitions.contains_key(id));
+        self.already_searched
+            .retain(|id| topology.partitions.contains_key(id));
+        let log_starts = reading
+            .logs
+            .iter()
+            .map(|(id, range)| (*id, range.start))
+            .collect();
+        let (denied, silent_brokers, read_wall_ms) =
+            (reading.denied, reading.silent_brokers, reading.wall_ms);
+        let GroupContext {
+            shows_all,
+            no_offsets_topic,
+            ..
+        } = *context;
         let all = GroupsView {
             denied,
             shows_all,
@@ -280,7 +350,10 @@ impl GroupMonitor {
             cost,
             ..GroupsView::default()
         };
-        GroupReport { all: report::with_groups(all, views), log_starts }
+        GroupReport {
+            all: report::with_groups(all, views),
+            log_starts,
+        }
     }
 }
 
@@ -297,35 +370,73 @@ impl Group {
         self.subscribes = found.subscribes;
         self.note_commits(&found, logs, now);
         let assigned = (0_usize..).zip(found.members.iter().flatten());
-        let owners: BTreeMap<PartitionId, usize> =
-            assigned.flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner))).collect();
-        self.positions.iter_mut().for_each(|(id, position)| position.owner = owners.get(id).copied());
-        let mut partitions = found.partitions(topology);
-        // If the only consumer of a topic ends before its first commit, Kafka no longer shows that the group reads it.
-        let with_records = self.uncommitted.iter().filter(|(_, partition)| !partition.is_known()).map(|(id, _)| *id);
-        partitions.extend(with_records.filter(|id| topology.partitions.contains_key(id)));
-        let uncommitted = partitions.iter().filter(|id| !found.commits.contains_key(id));
-        self.uncommitted = uncommitted
-            .map(|id| (*id, Uncommitted { owner: owners.get(id).copied(), range: logs.ranges.get(id).copied() }))
+        let owners: BTreeMap<PartitionId, usize> = assigned
+            .flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner)))
             .collect();
-        self.membership.note(found.state, found.members, &partitions.iter().map(|id| id.topic).collect(), now);
+        self.positions
+            .iter_mut()
+            .for_each(|(id, position)| position.owner = owners.get(id).copied());
+        let mut partitions = found.partitions(topology);
+        // If the only consumer of a topic ends before its first commit, Kafka no longer shows that
+        // the group reads it.
+        let with_records = self
+            .uncommitted
+            .iter()
+            .filter(|(_, partition)| !partition.is_known())
+            .map(|(id, _)| *id);
+        partitions.extend(with_records.filter(|id| topology.partitions.contains_key(id)));
+        let uncommitted = partitions
+            .iter()
+            .filter(|id| !found.commits.contains_key(id));
+        self.uncommitted = uncommitted
+            .map(|id| {
+                (
+                    *id,
+                    Uncommitted {
+                        owner: owners.get(id).copied(),
+                        range: logs.ranges.get(id).copied(),
+                    },
+                )
+            })
+            .collect();
+        self.membership.note(
+            found.state,
+            found.members,
+            &partitions.iter().map(|id| id.topic).collect(),
+            now,
+        );
         (self.coordinator, self.misses) = (found.coordinator, 0);
     }
 
     fn note_commits(&mut self, found: &DescribedGroup, logs: Logs<'_>, now: Timestamp) {
-        let (was_empty, is_empty) = (self.membership.state == GroupState::Empty, found.state == GroupState::Empty);
+        let (was_empty, is_empty) = (
+            self.membership.state == GroupState::Empty,
+            found.state == GroupState::Empty,
+        );
         let mut has_read = false;
-        self.positions.retain(|id, _| found.commits.contains_key(id));
-        self.jumps.retain(|_, (_, at)| now.since(*at) < JUMPS_KEPT_FOR);
+        self.positions
+            .retain(|id, _| found.commits.contains_key(id));
+        self.jumps
+            .retain(|_, (_, at)| now.since(*at) < JUMPS_KEPT_FOR);
         for (id, commit) in &found.commits {
-            let position = self.positions.entry(*id).or_insert_with(|| Position::new(*commit, now));
-            // A consumer can have run between two readings, so the commit itself must look like that of a tool.
+            let position = self
+                .positions
+                .entry(*id)
+                .or_insert_with(|| Position::new(*commit, now));
+            // A consumer can have run between two readings, so the commit itself must look like
+            // that of a tool.
             let is_set = was_empty && position.commit.has_epoch && !commit.has_epoch;
-            for (kind, records) in
-                position.jumps_to(commit.offset, logs.ranges.get(id).map(|range| range.start), is_set)
-            {
+            for (kind, records) in position.jumps_to(
+                commit.offset,
+                logs.ranges.get(id).map(|range| range.start),
+                is_set,
+            ) {
                 let (sum, at) = self.jumps.entry((id.topic, kind)).or_insert((0, now));
-                let earlier = if now.since(*at) < SAME_JUMP_WITHIN { *sum } else { 0 };
+                let earlier = if now.since(*at) < SAME_JUMP_WITHIN {
+                    *sum
+                } else {
+                    0
+                };
                 (*sum, *at) = (earlier.saturating_add(records), now);
             }
             has_read |= position.commit.offset < commit.offset && !is_set;
@@ -337,7 +448,8 @@ impl Group {
         self.tolerance = Tolerance::of(self.positions.values());
     }
 
-    /// Decides which partitions count, and which are behind. While Kafka does not serve the group, its delay is excused.
+    /// Decides which partitions count, and which are behind. While Kafka does not serve the group,
+    /// its delay is excused.
     fn judge(&mut self, is_missing: bool, coordinator: CoordinatorState, now: Timestamp) {
         let is_recent = |at: Timestamp| now.since(at) < ABANDONED_AFTER;
         let mut positions = std::mem::take(&mut self.positions);
@@ -357,26 +469,36 @@ impl Group {
                 _ => Reader::Present,
             };
             position.progress.is_lower_bound |= is_missing;
-            position.judge(reader, self.tolerance, is_missing || coordinator == CoordinatorState::RefusesCommits, now);
+            position.judge(
+                reader,
+                self.tolerance,
+                is_missing || coordinator == CoordinatorState::RefusesCommits,
+                now,
+            );
         }
         self.positions = positions;
-        self.uncommitted.retain(|id, _| match self.membership.readers(id.topic) {
-            None | Some(Readers::Members) => true,
-            Some(Readers::LostAt(at)) => is_recent(at),
-            Some(Readers::MayHaveLeftAt(_) | Readers::Unsubscribed) => false,
-        });
+        self.uncommitted
+            .retain(|id, _| match self.membership.readers(id.topic) {
+                None | Some(Readers::Members) => true,
+                Some(Readers::LostAt(at)) => is_recent(at),
+                Some(Readers::MayHaveLeftAt(_) | Readers::Unsubscribed) => false,
+            });
         if !self.is_behind() {
             self.kept_up_at = now;
         }
     }
 
     fn is_behind(&self) -> bool {
-        self.positions.values().any(|position| position.progress.is_behind)
+        self.positions
+            .values()
+            .any(|position| position.progress.is_behind)
     }
 
     /// Returns the positions in the topics that the group still reads.
     fn subscribed(&self) -> impl Iterator<Item = (&PartitionId, &Position)> {
-        self.positions.iter().filter(|(_, position)| position.is_subscribed)
+        self.positions
+            .iter()
+            .filter(|(_, position)| position.is_subscribed)
     }
 }
 
@@ -388,7 +510,8 @@ impl Uncommitted {
 }
 
 impl LogRange {
-    /// Returns how many offsets a consumer with this commit can still read. Deleted records do not count.
+    /// Returns how many offsets a consumer with this commit can still read. Deleted records do not
+    /// count.
     fn offsets_after(self, committed: Offset) -> u64 {
         self.end.0.saturating_sub(committed.max(self.start).0)
     }
@@ -396,7 +519,9 @@ impl LogRange {
     /// Returns how many records Kafka has deleted before a group with this commit has read them.
     fn deleted_after(self, committed: Offset) -> u64 {
         // A single offset may be the marker of a transaction.
-        Some(self.start.0.saturating_sub(committed.0)).filter(|deleted| 1 < *deleted).unwrap_or(0)
+        Some(self.start.0.saturating_sub(committed.0))
+            .filter(|deleted| 1 < *deleted)
+            .unwrap_or(0)
     }
 }
 

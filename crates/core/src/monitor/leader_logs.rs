@@ -1,7 +1,8 @@
-//! Remembers where the end of each leader's log was, to calculate how far followers and consumers are behind in time.
+//! Remembers where the end of each leader's log was, to calculate how far followers and consumers
+//! are behind in time.
 //!
-//! The brokers are asked for their log ends one after the other. So a follower only lags for certain if it lacks records
-//! that its leader had *before* the follower was asked.
+//! The brokers are asked for their log ends one after the other. So a follower only lags for
+//! certain if it lacks records that its leader had *before* the follower was asked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use tanist_model::operator::replication::Lag;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Partition;
 
-/// The most positions that are kept for one partition. Only partitions with a lagging follower need more than two.
+/// The most positions that are kept for one partition. Only partitions with a lagging follower need
+/// more than two.
 const POSITIONS_MAX: usize = 12;
 
 /// A search of the past looks this far back first. Brokers have such recent records in memory.
@@ -39,11 +41,17 @@ struct LogPosition {
 }
 
 impl LeaderLogs {
-    /// Notes the log ends of the partitions that the broker leads. `readings` must already contain them.
+    /// Notes the log ends of the partitions that the broker leads. `readings` must already contain
+    /// them.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings) {
-        let Some(topology) = readings.topology() else { return };
+        let Some(topology) = readings.topology() else {
+            return;
+        };
         for (id, end) in &reading.log_ends {
-            let Some(partition) = topology.partitions.get(id).filter(|found| found.leader == Some(reading.broker))
+            let Some(partition) = topology
+                .partitions
+                .get(id)
+                .filter(|found| found.leader == Some(reading.broker))
             else {
                 continue;
             };
@@ -58,13 +66,22 @@ impl LeaderLogs {
 
     /// Returns the lag of a replica whose log ended at `offset` at the time `at`.
     pub(super) fn lag(&self, partition: &PartitionId, offset: Offset, at: Timestamp) -> Lag {
-        self.0.get(partition).map_or_else(Lag::default, |log| log.lag(offset, at))
+        self.0
+            .get(partition)
+            .map_or_else(Lag::default, |log| log.lag(offset, at))
     }
 }
 
 /// Returns the lowest log end of all followers that have reported one.
-fn slowest_follower(id: &PartitionId, partition: &Partition, readings: &Readings) -> Option<Offset> {
-    let followers = partition.replicas.iter().filter(|replica| partition.leader != Some(**replica));
+fn slowest_follower(
+    id: &PartitionId,
+    partition: &Partition,
+    readings: &Readings,
+) -> Option<Offset> {
+    let followers = partition
+        .replicas
+        .iter()
+        .filter(|replica| partition.leader != Some(**replica));
     let end = |broker: &BrokerId| Some(readings.log_ends.get(broker)?.get(id)?.0.offset);
     followers.filter_map(end).min()
 }
@@ -80,14 +97,19 @@ impl LeaderLog {
         }
         match self.0.last_mut() {
             Some(last) if last.offset == offset => last.last_at = at,
-            Some(_) | None => self.0.push(LogPosition { offset, first_at: at, last_at: at }),
+            Some(_) | None => self.0.push(LogPosition {
+                offset,
+                first_at: at,
+                last_at: at,
+            }),
         }
         if POSITIONS_MAX < self.0.len() {
             self.drop_least_useful(at);
         }
     }
 
-    /// Drops the position whose neighbours are closest, compared with its age. So old positions are further apart.
+    /// Drops the position whose neighbours are closest, compared with its age. So old positions are
+    /// further apart.
     fn drop_least_useful(&mut self, now: Timestamp) {
         let gap = |window: &[LogPosition]| match window {
             [before, position, after] => {
@@ -102,9 +124,15 @@ impl LeaderLog {
         }
     }
 
-    /// Forgets positions that no follower needs. Two are always kept, because a follower may be asked before its leader.
+    /// Forgets positions that no follower needs. Two are always kept, because a follower may be
+    /// asked before its leader.
     pub(super) fn forget_before(&mut self, slowest: Offset) {
-        let unneeded = self.0.iter().skip(1).take_while(|next| next.offset <= slowest).count();
+        let unneeded = self
+            .0
+            .iter()
+            .skip(1)
+            .take_while(|next| next.offset <= slowest)
+            .count();
         self.0.drain(..unneeded.min(self.0.len().saturating_sub(2)));
     }
 
@@ -112,32 +140,55 @@ impl LeaderLog {
         self.0.first().is_some_and(|first| first.offset <= offset)
     }
 
-    /// Estimates when the record at `offset` was written. `None` if that was before the first position or is still to come.
+    /// Estimates when the record at `offset` was written. `None` if that was before the first
+    /// position or is still to come.
     pub(super) fn time_of(&self, offset: Offset) -> Option<Timestamp> {
         let passed = self.0.partition_point(|position| position.offset <= offset);
-        Some(time_at(offset, *self.0.get(passed.checked_sub(1)?)?, *self.0.get(passed)?))
+        Some(time_at(
+            offset,
+            *self.0.get(passed.checked_sub(1)?)?,
+            *self.0.get(passed)?,
+        ))
     }
 
-    /// Returns the time about which to ask Kafka next, to find out when the log passed `offset`. `None` if that is known.
+    /// Returns the time about which to ask Kafka next, to find out when the log passed `offset`.
+    /// `None` if that is known.
     pub(super) fn time_to_look_up(&self, offset: Offset, now: Timestamp) -> Option<Timestamp> {
         let passed = self.0.partition_point(|position| position.offset <= offset);
         let age_min = now.since(self.0.get(passed)?.first_at);
         let Some(before) = passed.checked_sub(1).and_then(|last| self.0.get(last)) else {
-            return Some(if age_min < FIRST_LOOK_BACK { now.minus(FIRST_LOOK_BACK) } else { Timestamp(0) });
+            return Some(if age_min < FIRST_LOOK_BACK {
+                now.minus(FIRST_LOOK_BACK)
+            } else {
+                Timestamp(0)
+            });
         };
         let age_max = now.since(before.last_at);
         // The geometric mean finds an age of minutes as quickly as one of days.
         let age_ms = (age_max.as_millis() * age_min.max(SEARCH_PRECISION).as_millis()).isqrt();
         let is_precise = age_max.saturating_sub(age_min) <= SEARCH_PRECISION.max(age_min / 10);
-        (!is_precise).then(|| now.minus(Duration::from_millis(u64::try_from(age_ms).unwrap_or(u64::MAX))))
+        (!is_precise).then(|| {
+            now.minus(Duration::from_millis(
+                u64::try_from(age_ms).unwrap_or(u64::MAX),
+            ))
+        })
     }
 
-    /// Notes the first record from the time that [`Self::time_to_look_up`] returns, if there is one. Returns whether the
-    /// search can go on.
-    pub(super) fn note_past(&mut self, offset: Offset, now: Timestamp, record: Option<(Offset, Timestamp)>) -> bool {
-        let Some(at) = self.time_to_look_up(offset, now) else { return false };
+    /// Notes the first record from the time that [`Self::time_to_look_up`] returns, if there is
+    /// one. Returns whether the search can go on.
+    pub(super) fn note_past(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+        record: Option<(Offset, Timestamp)>,
+    ) -> bool {
+        let Some(at) = self.time_to_look_up(offset, now) else {
+            return false;
+        };
         let index = self.0.partition_point(|position| position.offset <= offset);
-        let Some(after) = self.0.get(index).copied() else { return false };
+        let Some(after) = self.0.get(index).copied() else {
+            return false;
+        };
         let (found, written_at) = match record {
             None if at == Timestamp(0) => return false,
             // This is the oldest record. Compaction may have removed the offsets before it.
@@ -150,7 +201,11 @@ impl LeaderLog {
         let found = before.map_or(found, |before| found.max(before.offset));
         self.0.insert(
             index,
-            LogPosition { offset: found, first_at: at, last_at: written_at.max(at).min(after.first_at) },
+            LogPosition {
+                offset: found,
+                first_at: at,
+                last_at: written_at.max(at).min(after.first_at),
+            },
         );
         self.0.dedup_by(|later, earlier| {
             let is_same = later.offset == earlier.offset;
@@ -163,19 +218,35 @@ impl LeaderLog {
     }
 
     pub(super) fn lag(&self, offset: Offset, at: Timestamp) -> Lag {
-        let reached = self.0.iter().take_while(|position| position.first_at <= at).count();
+        let reached = self
+            .0
+            .iter()
+            .take_while(|position| position.first_at <= at)
+            .count();
         let known = self.0.get(..reached).unwrap_or_default();
-        let Some(newest) = known.last().filter(|newest| offset < newest.offset) else { return Lag::default() };
-        let passed = known.iter().take_while(|position| position.offset <= offset).count();
-        let left_at = match (passed.checked_sub(1).and_then(|last| known.get(last)), known.get(passed)) {
-            // The leader has moved on since the reading before the last one, but it is not known when.
+        let Some(newest) = known.last().filter(|newest| offset < newest.offset) else {
+            return Lag::default();
+        };
+        let passed = known
+            .iter()
+            .take_while(|position| position.offset <= offset)
+            .count();
+        let left_at = match (
+            passed.checked_sub(1).and_then(|last| known.get(last)),
+            known.get(passed),
+        ) {
+            // The leader has moved on since the reading before the last one, but it is not known
+            // when.
             (Some(_), Some(next)) if next.offset == newest.offset => next.first_at,
             (Some(last), Some(next)) => time_at(offset, *last, *next),
             // The follower is further behind than anything that is known about the leader.
             (None, Some(next)) => next.first_at,
             (_, None) => at,
         };
-        Lag { records: newest.offset.0 - offset.0, time: at.since(left_at) }
+        Lag {
+            records: newest.offset.0 - offset.0,
+            time: at.since(left_at),
+        }
     }
 }
 
@@ -184,7 +255,12 @@ fn time_at(offset: Offset, before: LogPosition, after: LogPosition) -> Timestamp
     let span = u128::from(after.first_at.0.saturating_sub(before.last_at.0));
     let grown = u128::from(offset.0.minus(before.offset.0));
     let all = u128::from(after.offset.0.minus(before.offset.0)).max(1);
-    Timestamp(before.last_at.0.saturating_add(u64::try_from(span * grown / all).unwrap_or(u64::MAX)))
+    Timestamp(
+        before
+            .last_at
+            .0
+            .saturating_add(u64::try_from(span * grown / all).unwrap_or(u64::MAX)),
+    )
 }
 
 #[cfg(test)]
@@ -213,9 +289,21 @@ mod tests {
     #[test]
     fn replica_asked_before_its_leader_does_not_lag() {
         let log = growing(60, 6000);
-        assert_eq!(lag(&log, 5900, 59), (0, 0), "the leader's last reading is newer");
-        assert_eq!(lag(&log, 6000, 64), (0, 0), "the leader had no more at its last reading");
-        assert_eq!(lag(&log, 5990, 60), (10, 0), "shorter than the time between two readings");
+        assert_eq!(
+            lag(&log, 5900, 59),
+            (0, 0),
+            "the leader's last reading is newer"
+        );
+        assert_eq!(
+            lag(&log, 6000, 64),
+            (0, 0),
+            "the leader had no more at its last reading"
+        );
+        assert_eq!(
+            lag(&log, 5990, 60),
+            (10, 0),
+            "shorter than the time between two readings"
+        );
     }
 
     #[test]
@@ -223,7 +311,11 @@ mod tests {
         let log = growing(600, 0);
         assert!(log.0.len() <= POSITIONS_MAX);
         assert_eq!(lag(&log, 59_000, 600), (1000, 10));
-        assert_eq!(lag(&log, 30_000, 602), (30_000, 302), "old positions are further apart");
+        assert_eq!(
+            lag(&log, 30_000, 602),
+            (30_000, 302),
+            "old positions are further apart"
+        );
         assert_eq!(lag(&log, 0, 600), (60_000, 600));
     }
 
@@ -231,7 +323,11 @@ mod tests {
     fn only_two_positions_are_kept_if_no_follower_lags() {
         let log = growing(600, u64::MAX);
         assert_eq!(log.0.len(), 2);
-        assert_eq!(lag(&log, 100, 600), (59_900, 5), "at least as long as the leader is known");
+        assert_eq!(
+            lag(&log, 100, 600),
+            (59_900, 5),
+            "at least as long as the leader is known"
+        );
     }
 
     #[test]

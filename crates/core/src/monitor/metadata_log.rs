@@ -17,10 +17,15 @@ pub(super) struct MetadataLog {
 
 impl MetadataLog {
     pub(super) fn note(&mut self, reading: &QuorumReading) {
-        let before = self.last.replace((reading.sent_at, reading.controller_log_end));
+        let before = self
+            .last
+            .replace((reading.sent_at, reading.controller_log_end));
         for (broker, end) in &reading.log_ends {
             let ends = [self.last, before].into_iter().flatten();
-            let reached = ends.filter(|(_, log_end)| log_end <= end).map(|(at, _)| at).max();
+            let reached = ends
+                .filter(|(_, log_end)| log_end <= end)
+                .map(|(at, _)| at)
+                .max();
             let caught_up_at = self.caught_up_at.entry(*broker).or_insert(reading.sent_at);
             *caught_up_at = reached.unwrap_or(*caught_up_at).max(*caught_up_at);
         }
@@ -45,8 +50,14 @@ mod tests {
             log.note(&QuorumReading::sample(101, sent_at, Offset(end), brokers));
             log.lag(BrokerId(1)).expect("a lag").as_secs()
         };
-        let lags =
-            [read(1, 10, 10), read(2, 12, 11), read(3, 14, 11), read(9, 20, 11), read(10, 22, 20), read(11, 22, 22)];
+        let lags = [
+            read(1, 10, 10),
+            read(2, 12, 11),
+            read(3, 14, 11),
+            read(9, 20, 11),
+            read(10, 22, 20),
+            read(11, 22, 22),
+        ];
         assert_eq!(lags, [0, 1, 2, 8, 1, 0]);
     }
 }

@@ -18,8 +18,8 @@ use tanist_model::per_replica::PerReplica;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
 
-/// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep an alert alive that the
-/// other nodes no longer confirm.
+/// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep
+/// an alert alive that the other nodes no longer confirm.
 pub(super) const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The active controller is asked several times a second. Electing a new one takes Kafka up to 3 s.
@@ -65,32 +65,47 @@ pub struct TopicMetrics {
 
 impl Monitor {
     /// Log ends that are older than `log_end_age_max` do not count for lags.
-    pub fn metrics(&self, now: Timestamp, log_end_age_max: Duration, replicas_min: u32) -> ClusterMetrics {
+    pub fn metrics(
+        &self,
+        now: Timestamp,
+        log_end_age_max: Duration,
+        replicas_min: u32,
+    ) -> ClusterMetrics {
         let current = self.readings.topology.as_ref();
-        let confirmed_at = current.map(|current| current.confirmed_at).or(self.started_at);
+        let confirmed_at = current
+            .map(|current| current.confirmed_at)
+            .or(self.started_at);
         let metadata_age = confirmed_at.map_or(Duration::ZERO, |at| now.since(at));
         let recent = current.filter(|_| metadata_age <= METADATA_AGE_MAX);
         // Prometheus does not see the first failover as an increase if there was no zero before.
-        let mut failover_times: BTreeMap<_, _> =
-            FailoverPhase::VARIANTS.iter().map(|phase| (*phase, DurationCounts::default())).collect();
+        let mut failover_times: BTreeMap<_, _> = FailoverPhase::VARIANTS
+            .iter()
+            .map(|phase| (*phase, DurationCounts::default()))
+            .collect();
         failover_times.extend(self.failover_times.clone());
         let has_controller = recent.and_then(|_| self.has_controller(now));
         ClusterMetrics {
-            replication: recent
-                .map(|current| self.replication_metrics(&current.topology, now, log_end_age_max, replicas_min)),
+            replication: recent.map(|current| {
+                self.replication_metrics(&current.topology, now, log_end_age_max, replicas_min)
+            }),
             changes: self.changes.clone(),
             response_times: self.response_times.clone(),
             failover_times,
             metadata_age,
             has_controller,
-            controllers_behind: (has_controller == Some(true)).then(|| self.readings.silent_controllers().len()),
+            controllers_behind: (has_controller == Some(true))
+                .then(|| self.readings.silent_controllers().len()),
         }
     }
 
-    /// Returns the newest metadata and log ends, which other tasks can read without locking the monitor.
+    /// Returns the newest metadata and log ends, which other tasks can read without locking the
+    /// monitor.
     pub fn topic_metrics(&self) -> Option<TopicMetrics> {
         let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
-        Some(TopicMetrics { topology, log_ends: self.readings.log_ends_since(Timestamp(0)) })
+        Some(TopicMetrics {
+            topology,
+            log_ends: self.readings.log_ends_since(Timestamp(0)),
+        })
     }
 
     fn replication_metrics(
@@ -100,40 +115,74 @@ impl Monitor {
         log_end_age_max: Duration,
         replicas_min: u32,
     ) -> ReplicationMetrics {
-        let brokers = self.brokers(&BTreeSet::new(), now, log_end_age_max).map(|view| view.brokers).unwrap_or_default();
+        let brokers = self
+            .brokers(&BTreeSet::new(), now, log_end_age_max)
+            .map(|view| view.brokers)
+            .unwrap_or_default();
         let mut metrics = ReplicationMetrics {
             reassignment_idle: self.reassignments.stalled(now, Duration::ZERO).1,
             throttled_topics: self.readings.throttled_topics().count(),
-            metadata_lags: topology.brokers.keys().filter_map(|id| Some((*id, self.metadata_log.lag(*id)?))).collect(),
+            metadata_lags: topology
+                .brokers
+                .keys()
+                .filter_map(|id| Some((*id, self.metadata_log.lag(*id)?)))
+                .collect(),
             log_dirs: self.log_dirs(topology),
             brokers,
             ..ReplicationMetrics::default()
         };
-        let rack = |broker: &BrokerId| topology.brokers.get(broker).and_then(|registration| registration.rack.as_ref());
-        let has_several_racks = 1 < topology.brokers.keys().map(rack).collect::<BTreeSet<_>>().len();
+        let rack = |broker: &BrokerId| {
+            topology
+                .brokers
+                .get(broker)
+                .and_then(|registration| registration.rack.as_ref())
+        };
+        let has_several_racks = 1 < topology
+            .brokers
+            .keys()
+            .map(rack)
+            .collect::<BTreeSet<_>>()
+            .len();
         // These metrics count what Kafka's own ones count.
         let metadata_only = FreshFailures::default();
         for row @ (_, partition, _) in topology.partitions_with_topics() {
             // The page shows the lag of each broker instead of the number of lagging partitions.
-            metrics.partitions.add(&problems(topology, row, &metadata_only, Lag::default()), partition.reassigning);
+            metrics.partitions.add(
+                &problems(topology, row, &metadata_only, Lag::default()),
+                partition.reassigning,
+            );
             let replicas = &partition.replicas;
             let mut racks = replicas.iter().map(rack);
             let first_rack = racks.next().flatten();
             let in_one_rack = first_rack.is_some() && racks.all(|other| other == first_rack);
-            metrics.in_one_rack += u32::from(has_several_racks && 1 < replicas.len() && in_one_rack);
-            let off_preferred = partition.leader.is_some() && partition.leader.as_ref() != replicas.first();
+            metrics.in_one_rack +=
+                u32::from(has_several_racks && 1 < replicas.len() && in_one_rack);
+            let off_preferred =
+                partition.leader.is_some() && partition.leader.as_ref() != replicas.first();
             metrics.off_preferred_leader += u32::from(off_preferred);
-            metrics.below_policy += u32::from(u32::try_from(replicas.len()).is_ok_and(|count| count < replicas_min));
+            metrics.below_policy +=
+                u32::from(u32::try_from(replicas.len()).is_ok_and(|count| count < replicas_min));
         }
         metrics
     }
 
-    /// Returns the log directories of all brokers that are in service. The state of others is unknown.
+    /// Returns the log directories of all brokers that are in service. The state of others is
+    /// unknown.
     fn log_dirs(&self, topology: &Topology) -> Vec<(BrokerId, LogDirState)> {
-        let in_service =
-            |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|known| !known.state.is_out_of_service());
-        let brokers = self.readings.log_dirs.iter().filter(|(broker, _)| in_service(broker));
-        brokers.flat_map(|(broker, dirs)| dirs.dirs().iter().map(|dir| (*broker, dir.clone()))).collect()
+        let in_service = |broker: &BrokerId| {
+            topology
+                .brokers
+                .get(broker)
+                .is_some_and(|known| !known.state.is_out_of_service())
+        };
+        let brokers = self
+            .readings
+            .log_dirs
+            .iter()
+            .filter(|(broker, _)| in_service(broker));
+        brokers
+            .flat_map(|(broker, dirs)| dirs.dirs().iter().map(|dir| (*broker, dir.clone())))
+            .collect()
     }
 
     /// The brokers answer metadata requests even if the controllers have lost their majority.

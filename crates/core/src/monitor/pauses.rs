@@ -1,4 +1,5 @@
-//! Finds timeouts of Kafka that are too short for the brokers, from what has happened in the cluster.
+//! Finds timeouts of Kafka that are too short for the brokers, from what has happened in the
+//! cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,7 +36,9 @@ struct Pauses {
 
 impl Pauses {
     fn end(&mut self, broker: BrokerId, wall_ms: u64) {
-        let Some(since) = self.since_wall_ms.remove(&broker) else { return };
+        let Some(since) = self.since_wall_ms.remove(&broker) else {
+            return;
+        };
         let lasted = Duration::from_millis(wall_ms.saturating_sub(since));
         if lasted <= PAUSE_MAX {
             self.brokers.insert(broker);
@@ -45,11 +48,23 @@ impl Pauses {
     }
 
     fn advice(self, timeout: KafkaTimeout) -> Option<Advice> {
-        let Self { brokers, count: times, longest, .. } = self;
+        let Self {
+            brokers,
+            count: times,
+            longest,
+            ..
+        } = self;
         // Tanist compares the cluster every second.
         let raise_by = Duration::from_secs(longest.as_secs().saturating_add(2));
-        let problem = Problem::ShortTimeout { timeout, brokers, times };
-        (PAUSES_MIN <= times).then_some(Advice { problem, remedy: Remedy::LongerTimeout { timeout, raise_by } })
+        let problem = Problem::ShortTimeout {
+            timeout,
+            brokers,
+            times,
+        };
+        (PAUSES_MIN <= times).then_some(Advice {
+            problem,
+            remedy: Remedy::LongerTimeout { timeout, raise_by },
+        })
     }
 }
 
@@ -64,20 +79,34 @@ impl PauseHistory {
                 self.out_of_sync.since_wall_ms.clear();
             }
             ClusterChange::BrokerEnded { broker } => self.forget(*broker),
-            ClusterChange::Broker { broker, from: Some(BrokerState::Active), to: Some(BrokerState::Fenced) } => {
+            ClusterChange::Broker {
+                broker,
+                from: Some(BrokerState::Active),
+                to: Some(BrokerState::Fenced),
+            } => {
                 self.fenced.since_wall_ms.insert(*broker, wall_ms);
             }
-            ClusterChange::Broker { broker, from: Some(BrokerState::Fenced), to: Some(BrokerState::Active) } => {
+            ClusterChange::Broker {
+                broker,
+                from: Some(BrokerState::Fenced),
+                to: Some(BrokerState::Active),
+            } => {
                 self.fenced.end(*broker, wall_ms);
             }
             ClusterChange::Broker { broker, .. } => self.forget(*broker),
             // Fencing also removes a broker from each ISR.
-            ClusterChange::LeftIsr { broker, .. } if !self.fenced.since_wall_ms.contains_key(broker) => {
-                self.out_of_sync.since_wall_ms.entry(*broker).or_insert(wall_ms);
+            ClusterChange::LeftIsr { broker, .. }
+                if !self.fenced.since_wall_ms.contains_key(broker) =>
+            {
+                self.out_of_sync
+                    .since_wall_ms
+                    .entry(*broker)
+                    .or_insert(wall_ms);
             }
             ClusterChange::JoinedIsr { broker, .. } => self.out_of_sync.end(*broker, wall_ms),
             // Replicas that are moved leave and join an ISR too.
-            ClusterChange::ReplicasAdded { broker, .. } | ClusterChange::ReplicasRemoved { broker, .. } => {
+            ClusterChange::ReplicasAdded { broker, .. }
+            | ClusterChange::ReplicasRemoved { broker, .. } => {
                 self.out_of_sync.since_wall_ms.remove(broker);
             }
             _ => {}
@@ -89,11 +118,18 @@ impl PauseHistory {
         self.out_of_sync.since_wall_ms.remove(&broker);
     }
 
-    /// Advises longer timeouts. In mode `auto`, Tanist itself takes silent brokers out of the ISR, which says nothing about
-    /// Kafka's timeout.
+    /// Advises longer timeouts. In mode `auto`, Tanist itself takes silent brokers out of the ISR,
+    /// which says nothing about Kafka's timeout.
     pub fn advice(self, mode: Mode) -> Vec<Advice> {
-        let replica_lag = self.out_of_sync.advice(KafkaTimeout::ReplicaLag).filter(|_| mode != Mode::Auto);
-        self.fenced.advice(KafkaTimeout::BrokerSession).into_iter().chain(replica_lag).collect()
+        let replica_lag = self
+            .out_of_sync
+            .advice(KafkaTimeout::ReplicaLag)
+            .filter(|_| mode != Mode::Auto);
+        self.fenced
+            .advice(KafkaTimeout::BrokerSession)
+            .into_iter()
+            .chain(replica_lag)
+            .collect()
     }
 }
 
@@ -105,15 +141,23 @@ mod tests {
     const B2: BrokerId = BrokerId(2);
 
     fn state(from: BrokerState, to: BrokerState) -> ClusterChange {
-        ClusterChange::Broker { broker: B2, from: Some(from), to: Some(to) }
+        ClusterChange::Broker {
+            broker: B2,
+            from: Some(from),
+            to: Some(to),
+        }
     }
 
-    /// Repeats the changes three times, with these seconds between them. Returns the names of the timeouts to raise.
+    /// Repeats the changes three times, with these seconds between them. Returns the names of the
+    /// timeouts to raise.
     fn advice(changes: &[ClusterChange], seconds: u64, mode: Mode) -> Vec<(&'static str, u64)> {
         let mut history = PauseHistory::default();
         let mut wall_ms = 0;
         for change in std::iter::repeat_n(changes, 3).flatten() {
-            history.note(&ClusterEvent { wall_ms, change: change.clone() });
+            history.note(&ClusterEvent {
+                wall_ms,
+                change: change.clone(),
+            });
             wall_ms += 1000 * seconds;
         }
         let remedy = |advice: Advice| match advice.remedy {
@@ -126,17 +170,43 @@ mod tests {
     #[test]
     fn only_pauses_without_a_restart_speak_for_longer_timeouts() {
         let (active, fenced) = (BrokerState::Active, BrokerState::Fenced);
-        let left = || ClusterChange::LeftIsr { broker: B2, partitions: NamedPartitions::new() };
-        let joined = || ClusterChange::JoinedIsr { broker: B2, partitions: NamedPartitions::new() };
+        let left = || ClusterChange::LeftIsr {
+            broker: B2,
+            partitions: NamedPartitions::new(),
+        };
+        let joined = || ClusterChange::JoinedIsr {
+            broker: B2,
+            partitions: NamedPartitions::new(),
+        };
         let restarted = || ClusterChange::BrokerEnded { broker: B2 };
-        let pause = [state(active, fenced), left(), state(fenced, active), joined()];
-        assert_eq!(advice(&pause, 2, Mode::Auto), [("broker.session.timeout.ms", 6)]);
+        let pause = [
+            state(active, fenced),
+            left(),
+            state(fenced, active),
+            joined(),
+        ];
+        assert_eq!(
+            advice(&pause, 2, Mode::Auto),
+            [("broker.session.timeout.ms", 6)]
+        );
         assert_eq!(advice(&pause, 20, Mode::Auto), [], "these are failures");
-        let restart = [state(active, fenced), left(), restarted(), state(fenced, active), joined()];
+        let restart = [
+            state(active, fenced),
+            left(),
+            restarted(),
+            state(fenced, active),
+            joined(),
+        ];
         assert_eq!(advice(&restart, 1, Mode::Auto), []);
-        assert_eq!(advice(&[left(), joined()], 5, Mode::Observe), [("replica.lag.time.max.ms", 7)]);
+        assert_eq!(
+            advice(&[left(), joined()], 5, Mode::Observe),
+            [("replica.lag.time.max.ms", 7)]
+        );
         assert_eq!(advice(&[left(), joined()], 5, Mode::Auto), []);
-        let moved = ClusterChange::ReplicasRemoved { broker: B2, partitions: NamedPartitions::new() };
+        let moved = ClusterChange::ReplicasRemoved {
+            broker: B2,
+            partitions: NamedPartitions::new(),
+        };
         assert_eq!(advice(&[left(), moved, joined()], 5, Mode::Observe), []);
     }
 }

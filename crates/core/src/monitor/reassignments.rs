@@ -22,17 +22,31 @@ struct CopyState {
 
 impl Reassignments {
     pub(super) fn note(&mut self, readings: &Readings, at: Timestamp) {
-        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.topology) else { return };
+        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.topology)
+        else {
+            return;
+        };
         if partitions.is_empty() {
             return self.0.clear();
         }
         let log_ends = readings.log_ends_since(Timestamp(0));
         self.0.retain(|id, _| partitions.contains_key(id));
         for id in partitions.keys() {
-            let Some(partition) = current.topology.partitions.get(id) else { continue };
-            let behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
-            let copied = behind.map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0)).collect();
-            let state = CopyState { replicas: partition.replicas.clone(), isr: partition.isr.clone(), copied };
+            let Some(partition) = current.topology.partitions.get(id) else {
+                continue;
+            };
+            let behind = partition
+                .replicas
+                .iter()
+                .filter(|broker| !partition.isr.contains(broker));
+            let copied = behind
+                .map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0))
+                .collect();
+            let state = CopyState {
+                replicas: partition.replicas.clone(),
+                isr: partition.isr.clone(),
+                copied,
+            };
             if self.0.get(id).is_none_or(|(before, _)| *before != state) {
                 self.0.insert(*id, (state, at));
             }
@@ -41,9 +55,17 @@ impl Reassignments {
 
     /// Returns the partitions without progress for at least `limit`, and the longest such time.
     pub(super) fn stalled(&self, now: Timestamp, limit: Duration) -> (Vec<PartitionId>, Duration) {
-        let idle = self.0.iter().map(|(id, (_, since))| (*id, now.since(*since)));
-        let stalled: Vec<(PartitionId, Duration)> = idle.filter(|(_, idle_for)| limit <= *idle_for).collect();
-        let longest = stalled.iter().map(|(_, idle_for)| *idle_for).max().unwrap_or_default();
+        let idle = self
+            .0
+            .iter()
+            .map(|(id, (_, since))| (*id, now.since(*since)));
+        let stalled: Vec<(PartitionId, Duration)> =
+            idle.filter(|(_, idle_for)| limit <= *idle_for).collect();
+        let longest = stalled
+            .iter()
+            .map(|(_, idle_for)| *idle_for)
+            .max()
+            .unwrap_or_default();
         (stalled.into_iter().map(|(id, _)| id).collect(), longest)
     }
 }

@@ -14,7 +14,9 @@ use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::login::CertificateExpiry;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::impact::Availability;
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
+use tanist_model::operator::risk::{
+    FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts,
+};
 use tanist_model::operator::view::StatusView;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Topic, Topology};
@@ -22,7 +24,8 @@ use tanist_model::topology::{BrokerState, Topic, Topology};
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
 
-/// A certificate that expires within this time, and within this part of its lifetime, should have been renewed.
+/// A certificate that expires within this time, and within this part of its lifetime, should have
+/// been renewed.
 const RENEW_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 const RENEW_WITHIN_PART: u32 = 6;
 
@@ -32,15 +35,22 @@ const FULL_VOLUME_PERCENT: u64 = 85;
 /// People need some days to enlarge a disk.
 const FILLS_WITHIN: Duration = Duration::from_hours(7 * 24);
 
-/// Leaders are uneven if a broker leads 1.3 times the average, and at least this many partitions more than it.
+/// Leaders are uneven if a broker leads 1.3 times the average, and at least this many partitions
+/// more than it.
 const UNEVEN_LEADERS_MIN: u32 = 10;
 
-/// An answer lists at most this many failures. Otherwise it would be too long for clusters with many brokers and topics.
+/// An answer lists at most this many failures. Otherwise it would be too long for clusters with
+/// many brokers and topics.
 const FAILURES_MAX: usize = 10;
 
 impl Monitor {
     /// Returns all risks, or `None` if the metadata is not known yet.
-    pub fn risks(&self, status: &StatusView, now: Timestamp, settings: AnswerSettings) -> Option<RisksView> {
+    pub fn risks(
+        &self,
+        status: &StatusView,
+        now: Timestamp,
+        settings: AnswerSettings,
+    ) -> Option<RisksView> {
         let current = self.readings.topology.as_ref()?;
         let topology = current.topology.as_ref();
         let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
@@ -52,7 +62,10 @@ impl Monitor {
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
         if !stalled.is_empty() {
-            risks.push(Risk::StalledReassignment { stalled_for, topics: topic_counts(topology, &stalled) });
+            risks.push(Risk::StalledReassignment {
+                stalled_for,
+                topics: topic_counts(topology, &stalled),
+            });
         }
         risks.extend(throttle_left_behind(&self.readings, topology));
         risks.extend(uneven_leaders(current));
@@ -62,7 +75,11 @@ impl Monitor {
             now_wall_ms: status.now_wall_ms,
             impacts: self.impacts(status, now),
             risks,
-            brokers: topology.brokers.values().filter(|broker| broker.state != BrokerState::Unregistered).count(),
+            brokers: topology
+                .brokers
+                .values()
+                .filter(|broker| broker.state != BrokerState::Unregistered)
+                .count(),
             failures,
             more_failures,
             metadata_age: now.since(current.confirmed_at),
@@ -81,14 +98,24 @@ pub fn expiring_certificates(
         left < RENEW_WITHIN.min(expiry.lifetime / RENEW_WITHIN_PART)
     };
     let soon = certificates.into_iter().filter(expires_soon);
-    soon.map(|expiry| Risk::CertificateExpires { certificate: expiry.certificate, expires_wall_ms: expiry.wall_ms })
+    soon.map(|expiry| Risk::CertificateExpires {
+        certificate: expiry.certificate,
+        expires_wall_ms: expiry.wall_ms,
+    })
 }
 
-/// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to move replicas to.
+/// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to
+/// move replicas to.
 fn rack_forecasts(topology: &Topology, fresh: &FreshFailures) -> BTreeMap<Rack, Forecast> {
     let racks = racks(topology);
-    let has_several = racks.values().any(|rack| Some(rack) != racks.values().next());
-    if has_several { fresh.forecast_each(topology, &racks) } else { BTreeMap::new() }
+    let has_several = racks
+        .values()
+        .any(|rack| Some(rack) != racks.values().next());
+    if has_several {
+        fresh.forecast_each(topology, &racks)
+    } else {
+        BTreeMap::new()
+    }
 }
 
 /// Finds the risks that the leader, the ISR and the replicas of each partition show.
@@ -101,12 +128,17 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
     let mut replicas_needed = BTreeMap::new();
     let mut few_replicas = Topics::default();
     for row in topology.partitions_with_topics() {
-        let (id, partition, Some(topic)) = row else { continue };
+        let (id, partition, Some(topic)) = row else {
+            continue;
+        };
         let replicas = partition.replicas.len();
         let has_spare = partition.has_spare_replica(Some(topic));
         if has_spare && fresh.outlook(topology, row).settled == Availability::AtMinIsr {
             at_min_isr.add(topic);
-            let missing = partition.replicas.iter().filter(|broker| !fresh.is_in_sync(id, partition, **broker));
+            let missing = partition
+                .replicas
+                .iter()
+                .filter(|broker| !fresh.is_in_sync(id, partition, **broker));
             out_of_sync.extend(missing);
         }
         match replicas {
@@ -114,19 +146,36 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
             1 => one_replica.add(topic),
             _ if !has_spare => {
                 no_spare_replica.add(topic);
-                replicas_needed.insert(topic.name.as_str(), u32::from(topic.min_isr.unwrap_or(1)) + 1);
+                replicas_needed.insert(
+                    topic.name.as_str(),
+                    u32::from(topic.min_isr.unwrap_or(1)) + 1,
+                );
             }
-            _ if u32::try_from(replicas).is_ok_and(|replicas| replicas < replicas_min) => few_replicas.add(topic),
+            _ if u32::try_from(replicas).is_ok_and(|replicas| replicas < replicas_min) => {
+                few_replicas.add(topic)
+            }
             _ => {}
         }
     }
-    let replicas_needed = replicas_needed.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+    let replicas_needed = replicas_needed
+        .into_iter()
+        .map(|(name, count)| (name.to_owned(), count))
+        .collect();
     let risks = [
-        at_min_isr.risk(|topics| Risk::AtMinIsr { topics, out_of_sync }),
+        at_min_isr.risk(|topics| Risk::AtMinIsr {
+            topics,
+            out_of_sync,
+        }),
         internal_one_replica.risk(|topics| Risk::InternalTopicOneReplica { topics }),
         one_replica.risk(|topics| Risk::OneReplica { topics }),
-        no_spare_replica.risk(|topics| Risk::NoSpareReplica { topics, replicas_needed }),
-        few_replicas.risk(|topics| Risk::FewReplicas { replicas_min, topics }),
+        no_spare_replica.risk(|topics| Risk::NoSpareReplica {
+            topics,
+            replicas_needed,
+        }),
+        few_replicas.risk(|topics| Risk::FewReplicas {
+            replicas_min,
+            topics,
+        }),
     ];
     risks.into_iter().flatten().collect()
 }
@@ -141,30 +190,54 @@ impl<'a> Topics<'a> {
     }
 
     fn risk(self, risk: impl FnOnce(TopicCounts) -> Risk) -> Option<Risk> {
-        let counts: TopicCounts = self.0.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        let counts: TopicCounts = self
+            .0
+            .into_iter()
+            .map(|(name, count)| (name.to_owned(), count))
+            .collect();
         (!counts.is_empty()).then(|| risk(counts))
     }
 }
 
 /// Finds partitions that survive the failure of any broker, but not that of one rack.
-fn uneven_racks(topology: &Topology, fresh: &FreshFailures, by_rack: &BTreeMap<Rack, Forecast>) -> Vec<Risk> {
+fn uneven_racks(
+    topology: &Topology,
+    fresh: &FreshFailures,
+    by_rack: &BTreeMap<Rack, Forecast>,
+) -> Vec<Risk> {
     let mut risks = Vec::new();
     for (rack, forecast) in by_rack {
         let mut one_rack = Topics::default();
         let mut uneven = Topics::default();
         for id in forecast.offline.iter().chain(&forecast.under_min_isr) {
             let topic = topology.topics.get(&id.topic);
-            let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else { continue };
-            let is_in_rack =
-                |broker| topology.brokers.get(broker).is_some_and(|known| known.rack.as_ref() == Some(rack));
+            let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else {
+                continue;
+            };
+            let is_in_rack = |broker| {
+                topology
+                    .brokers
+                    .get(broker)
+                    .is_some_and(|known| known.rack.as_ref() == Some(rack))
+            };
             if 1 < partition.replicas.len() && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
-            } else if fresh.outlook(topology, (id, partition, Some(topic))).settled == Availability::Full {
+            } else if fresh
+                .outlook(topology, (id, partition, Some(topic)))
+                .settled
+                == Availability::Full
+            {
                 uneven.add(topic);
             }
         }
-        risks.extend(one_rack.risk(|topics| Risk::OneRack { rack: rack.clone(), topics }));
-        risks.extend(uneven.risk(|topics| Risk::UnevenRacks { rack: rack.clone(), topics }));
+        risks.extend(one_rack.risk(|topics| Risk::OneRack {
+            rack: rack.clone(),
+            topics,
+        }));
+        risks.extend(uneven.risk(|topics| Risk::UnevenRacks {
+            rack: rack.clone(),
+            topics,
+        }));
     }
     risks
 }
@@ -174,27 +247,43 @@ fn controller_majority(readings: &Readings) -> Option<Risk> {
     let working = voters.len().minus(silent.len());
     let majority = voters.len() / 2 + 1;
     let is_at_risk = !voters.is_empty() && working <= majority;
-    is_at_risk.then(|| Risk::ControllerMajority { voters: u32::try_from(voters.len()).unwrap_or(u32::MAX), silent })
+    is_at_risk.then(|| Risk::ControllerMajority {
+        voters: u32::try_from(voters.len()).unwrap_or(u32::MAX),
+        silent,
+    })
 }
 
 fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     let mut risks = Vec::new();
-    for (broker, dirs) in readings.log_dirs.iter().filter(|(broker, _)| topology.brokers.contains_key(broker)) {
+    for (broker, dirs) in readings
+        .log_dirs
+        .iter()
+        .filter(|(broker, _)| topology.brokers.contains_key(broker))
+    {
         for dir in dirs.dirs() {
             let (broker, path) = (*broker, dir.path.clone());
             if dir.offline {
                 risks.push(Risk::LogDirOffline { broker, path });
-            } else if let Some((total, free_bytes)) = dir.volume_bytes.filter(|(total, _)| *total != 0) {
+            } else if let Some((total, free_bytes)) =
+                dir.volume_bytes.filter(|(total, _)| *total != 0)
+            {
                 let used_percent = total.saturating_sub(free_bytes).saturating_mul(100) / total;
                 if FULL_VOLUME_PERCENT <= used_percent {
                     let used_percent = u8::try_from(used_percent).unwrap_or(100);
-                    risks.push(Risk::VolumeFull { broker, path, used_percent, free_bytes });
+                    risks.push(Risk::VolumeFull {
+                        broker,
+                        path,
+                        used_percent,
+                        free_bytes,
+                    });
                 }
             }
         }
     }
     let is_listed = |broker: BrokerId, risks: &[Risk]| {
-        risks.iter().any(|risk| matches!(risk, Risk::VolumeFull { broker: full, .. } if *full == broker))
+        risks
+            .iter()
+            .any(|risk| matches!(risk, Risk::VolumeFull { broker: full, .. } if *full == broker))
     };
     if readings.daily_traffic.known_in().is_some() {
         return risks;
@@ -207,13 +296,25 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
         {
             let free_bytes = volume.free();
             let mut growths: BTreeMap<_, u64> = BTreeMap::new();
-            for (id, _) in readings.log_dirs.get(&broker).map(|dirs| dirs.replica_sizes()).unwrap_or_default().iter() {
+            for (id, _) in readings
+                .log_dirs
+                .get(&broker)
+                .map(|dirs| dirs.replica_sizes())
+                .unwrap_or_default()
+                .iter()
+            {
                 let growth = growths.entry(id.topic).or_default();
                 *growth = growth.saturating_add(readings.daily_traffic.bytes_per_s(id));
             }
             let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
-            let fastest = fastest.and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
-            risks.push(Risk::VolumeFills { broker, within, free_bytes, fastest });
+            let fastest = fastest
+                .and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
+            risks.push(Risk::VolumeFills {
+                broker,
+                within,
+                free_bytes,
+                fastest,
+            });
         }
     }
     risks
@@ -221,26 +322,45 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
 
 fn throttle_left_behind(readings: &Readings, topology: &Topology) -> Option<Risk> {
     let (_, reassigning) = readings.reassigning.as_ref()?;
-    let topics: BTreeSet<String> =
-        readings.throttled_topics().filter_map(|id| Some(topology.topics.get(id)?.name.clone())).collect();
+    let topics: BTreeSet<String> = readings
+        .throttled_topics()
+        .filter_map(|id| Some(topology.topics.get(id)?.name.clone()))
+        .collect();
     (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
 }
 
-/// Compares the leaders of the brokers. While a broker is down, the others have to lead more than usual.
+/// Compares the leaders of the brokers. While a broker is down, the others have to lead more than
+/// usual.
 fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
     let topology = current.topology.as_ref();
-    if topology.brokers.values().any(|broker| broker.state != BrokerState::Active) {
+    if topology
+        .brokers
+        .values()
+        .any(|broker| broker.state != BrokerState::Active)
+    {
         return None;
     }
     let brokers = u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX);
-    let leaders = current.loads.iter().map(|(broker, load)| (load.partitions_led, *broker));
-    let average = leaders.clone().map(|(led, _)| led).sum::<u32>().checked_div(brokers)?;
+    let leaders = current
+        .loads
+        .iter()
+        .map(|(broker, load)| (load.partitions_led, *broker));
+    let average = leaders
+        .clone()
+        .map(|(led, _)| led)
+        .sum::<u32>()
+        .checked_div(brokers)?;
     let is_uneven = |led: u32| {
-        average.saturating_add(UNEVEN_LEADERS_MIN) <= led && average.saturating_mul(13) < led.saturating_mul(10)
+        average.saturating_add(UNEVEN_LEADERS_MIN) <= led
+            && average.saturating_mul(13) < led.saturating_mul(10)
     };
     let (leaders, broker) = leaders.max().filter(|(led, _)| is_uneven(*led))?;
     let mut preferred: BTreeMap<BrokerId, u32> = BTreeMap::new();
-    for first in topology.partitions.values().filter_map(|partition| partition.replicas.first()) {
+    for first in topology
+        .partitions
+        .values()
+        .filter_map(|partition| partition.replicas.first())
+    {
         *preferred.entry(*first).or_default() += 1;
     }
     let remedy = if preferred.values().any(|led| is_uneven(*led)) {
@@ -248,7 +368,12 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
     } else {
         LeaderRemedy::ElectPreferredLeaders
     };
-    Some(Risk::UnevenLeaders { broker, leaders, average, remedy })
+    Some(Risk::UnevenLeaders {
+        broker,
+        leaders,
+        average,
+        remedy,
+    })
 }
 
 /// Returns the worst failures of single brokers and racks, and how many more stop writes.
@@ -257,18 +382,36 @@ fn failures_that_stop_writes(
     fresh: &FreshFailures,
     by_rack: BTreeMap<Rack, Forecast>,
 ) -> (Vec<FailureForecast>, u32) {
-    let by_broker = fresh.forecast_each(topology, &single_brokers(topology)).into_iter();
+    let by_broker = fresh
+        .forecast_each(topology, &single_brokers(topology))
+        .into_iter();
     let by_broker = by_broker.map(|(broker, forecast)| (FailureTarget::Broker(broker), forecast));
     // The failure of a rack with one broker is the same as that of the broker.
-    let brokers_in =
-        |rack: &Rack| topology.brokers.values().filter(|broker| broker.rack.as_ref() == Some(rack)).count();
+    let brokers_in = |rack: &Rack| {
+        topology
+            .brokers
+            .values()
+            .filter(|broker| broker.rack.as_ref() == Some(rack))
+            .count()
+    };
     let by_rack = by_rack.into_iter().filter(|(rack, _)| 1 < brokers_in(rack));
     let by_rack = by_rack.map(|(rack, forecast)| (FailureTarget::Rack(rack), forecast));
-    let mut failures: Vec<_> = by_broker.chain(by_rack).filter(|(_, forecast)| forecast.stops_writes()).collect();
+    let mut failures: Vec<_> = by_broker
+        .chain(by_rack)
+        .filter(|(_, forecast)| forecast.stops_writes())
+        .collect();
     failures.sort_by_cached_key(|(target, forecast)| {
-        (Reverse((forecast.offline.len(), forecast.under_min_isr.len())), target.clone())
+        (
+            Reverse((forecast.offline.len(), forecast.under_min_isr.len())),
+            target.clone(),
+        )
     });
     let more = u32::try_from(failures.len().saturating_sub(FAILURES_MAX)).unwrap_or(u32::MAX);
     let listed = failures.into_iter().take(FAILURES_MAX);
-    (listed.map(|(target, forecast)| forecast.by_topic([target].into(), topology)).collect(), more)
+    (
+        listed
+            .map(|(target, forecast)| forecast.by_topic([target].into(), topology))
+            .collect(),
+        more,
+    )
 }

@@ -1,4 +1,5 @@
-//! Shows what `tanist risks` prints for typical clusters. The tests of the other files use the helpers too.
+//! Shows what `tanist risks` prints for typical clusters. The tests of the other files use the
+//! helpers too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +8,14 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::{AnswerSettings, Monitor};
-use crate::decide::fixture::{log_dir, log_dirs_reading, offsets_reading, partition, topic, topology_reading};
+use crate::decide::fixture::{
+    log_dir, log_dirs_reading, offsets_reading, partition, topic, topology_reading,
+};
 use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use tanist_model::login::CertificateExpiry;
-use tanist_model::observation::{Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading};
+use tanist_model::observation::{
+    Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading,
+};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::risk::{Risk, RisksView};
@@ -39,17 +44,32 @@ pub(super) fn monitor_at(at: Timestamp, text: &str) -> Monitor {
 }
 
 fn risks(monitor: &Monitor, now: Timestamp, replicas_min: u32) -> RisksView {
-    monitor.risks(&StatusView::empty(), now, AnswerSettings { log_end_age_max: MINUTE, replicas_min }).unwrap()
+    monitor
+        .risks(
+            &StatusView::empty(),
+            now,
+            AnswerSettings {
+                log_end_age_max: MINUTE,
+                replicas_min,
+            },
+        )
+        .unwrap()
 }
 
 fn show_risks(monitor: &Monitor, now: Timestamp, expected: &Expect) {
     let view = risks(monitor, now, 3);
-    expected.assert_eq(&answer(&OperatorResponse::Risks(Box::new(view)), Style::plain(110)));
+    expected.assert_eq(&answer(
+        &OperatorResponse::Risks(Box::new(view)),
+        Style::plain(110),
+    ));
 }
 
 #[test]
 fn healthy_cluster_has_no_risks() {
-    let monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+    let monitor = monitor_at(
+        START,
+        &format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"),
+    );
     show_risks(
         &monitor,
         START,
@@ -81,8 +101,11 @@ fn single_broker_gets_no_command_for_more_replicas() {
 
 #[test]
 fn too_few_or_lagging_replicas_are_risks() {
-    let partitions = "p0..p5 led b1 of 1,2,3 isr 1,2 min 2\np6 led none of 3 isr 3\np7 led b1 of 1 isr 1\n\
-                      p0..p49 led b2 of 2 isr 2 internal\np8..p9 led b2 of 2,3 isr 2,3\n";
+    let partitions = "p0..p5 led b1 of 1,2,3 isr 1,2 min 2\n\
+                      p6 led none of 3 isr 3\n\
+                      p7 led b1 of 1 isr 1\n\
+                      p0..p49 led b2 of 2 isr 2 internal\n\
+                      p8..p9 led b2 of 2,3 isr 2,3\n";
     let monitor = monitor_at(START, &format!("{THREE_RACKS}{partitions}"));
     show_risks(
         &monitor,
@@ -122,8 +145,10 @@ fn too_few_or_lagging_replicas_are_risks() {
 #[test]
 fn replicas_that_share_a_rack_are_a_risk() {
     let brokers = "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack a\nbroker b4 rack b\n";
-    let monitor =
-        monitor_at(START, &format!("{brokers}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\np6 led b1 of 1,2,4 isr 1,2,4\n"));
+    let monitor = monitor_at(
+        START,
+        &format!("{brokers}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\np6 led b1 of 1,2,4 isr 1,2,4\n"),
+    );
     show_risks(
         &monitor,
         START,
@@ -146,20 +171,65 @@ fn replicas_that_share_a_rack_are_a_risk() {
 
 #[test]
 fn disks_controllers_throttles_and_leaders_are_checked() {
-    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p39 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
-    let dir = |path: &str, offline, free| LogDirState { offline, ..log_dir(path, Some((500_000_000_000, free))) };
-    let dirs =
-        vec![dir("/data1", false, 45_000_000_000), dir("/data2", true, 0), dir("/data3", false, 250_000_000_000)];
-    note(&mut monitor, START, Fact::LogDirs(log_dirs_reading(2, START, dirs, BTreeMap::new())));
-    let ago = [Some(Duration::ZERO), Some(MINUTE), Some(Duration::from_millis(400))];
-    let voters = [101, 102, 103].map(ControllerId).into_iter().zip(ago).collect();
-    let quorum = QuorumReading { voters, ..QuorumReading::sample(101, START, Offset(9), BTreeMap::new()) };
+    let mut monitor = monitor_at(
+        START,
+        &format!("{THREE_RACKS}p0..p39 led b1 of 1,2,3 isr 1,2,3 min 2\n"),
+    );
+    let dir = |path: &str, offline, free| LogDirState {
+        offline,
+        ..log_dir(path, Some((500_000_000_000, free)))
+    };
+    let dirs = vec![
+        dir("/data1", false, 45_000_000_000),
+        dir("/data2", true, 0),
+        dir("/data3", false, 250_000_000_000),
+    ];
+    note(
+        &mut monitor,
+        START,
+        Fact::LogDirs(log_dirs_reading(2, START, dirs, BTreeMap::new())),
+    );
+    let ago = [
+        Some(Duration::ZERO),
+        Some(MINUTE),
+        Some(Duration::from_millis(400)),
+    ];
+    let voters = [101, 102, 103]
+        .map(ControllerId)
+        .into_iter()
+        .zip(ago)
+        .collect();
+    let quorum = QuorumReading {
+        voters,
+        ..QuorumReading::sample(101, START, Offset(9), BTreeMap::new())
+    };
     note(&mut monitor, START, Fact::Quorum(quorum));
-    let throttle = ("follower.replication.throttled.replicas".to_owned(), "*".to_owned());
+    let throttle = (
+        "follower.replication.throttled.replicas".to_owned(),
+        "*".to_owned(),
+    );
     let effective = Arc::new([(topic(1), [throttle].into())].into());
-    note(&mut monitor, START, Fact::TopicSettings { effective, own: Arc::default() });
-    note(&mut monitor, START, Fact::Reassignments { sent_at: START, partitions: [].into() });
-    let denied = Fact::Unavailable { broker: Some(BrokerId(3)), probe: ProbeKind::LogDirs, error: ProbeError::Denied };
+    note(
+        &mut monitor,
+        START,
+        Fact::TopicSettings {
+            effective,
+            own: Arc::default(),
+        },
+    );
+    note(
+        &mut monitor,
+        START,
+        Fact::Reassignments {
+            sent_at: START,
+            partitions: [].into(),
+        },
+    );
+    let denied = Fact::Unavailable {
+        broker: Some(BrokerId(3)),
+        probe: ProbeKind::LogDirs,
+        error: ProbeError::Denied,
+    };
     note(&mut monitor, START, denied);
     show_risks(
         &monitor,
@@ -195,11 +265,29 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
 #[test]
 fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
     const TOTAL: u64 = 500_000_000_000;
-    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0 led b1 of 1,2 isr 1,2 min 1\n"));
+    let mut monitor = monitor_at(
+        START,
+        &format!("{THREE_RACKS}p0 led b1 of 1,2 isr 1,2 min 1\n"),
+    );
     let effective = Arc::new([(topic(1), BTreeMap::new())].into());
-    note(&mut monitor, START, Fact::TopicSettings { effective, own: Arc::default() });
-    let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
-    // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then copies everything within a minute.
+    note(
+        &mut monitor,
+        START,
+        Fact::TopicSettings {
+            effective,
+            own: Arc::default(),
+        },
+    );
+    let id = *monitor
+        .readings
+        .topology()
+        .unwrap()
+        .partitions
+        .keys()
+        .next()
+        .unwrap();
+    // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then copies
+    // everything within a minute.
     let mut measure = |minutes: std::ops::RangeInclusive<u32>| {
         let mut at = START;
         for minute in minutes {
@@ -207,12 +295,23 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
             let bytes = u64::from(minute) * 60_000_000;
             for (broker, bytes) in [(1, bytes), (2, if minute < 1440 { 0 } else { bytes })] {
                 let dirs = vec![log_dir("/data", Some((TOTAL, TOTAL - bytes)))];
-                note(&mut monitor, at, Fact::LogDirs(log_dirs_reading(broker, at, dirs, [(id, bytes)].into())));
+                note(
+                    &mut monitor,
+                    at,
+                    Fact::LogDirs(log_dirs_reading(broker, at, dirs, [(id, bytes)].into())),
+                );
             }
         }
-        let fills = risks(&monitor, at, 1).risks.iter().filter(|risk| matches!(risk, Risk::VolumeFills { .. })).count();
+        let fills = risks(&monitor, at, 1)
+            .risks
+            .iter()
+            .filter(|risk| matches!(risk, Risk::VolumeFills { .. }))
+            .count();
         let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
-        format!("{fills} risks\n{}", answer(&OperatorResponse::Capacity(view), Style::plain(110)))
+        format!(
+            "{fills} risks\n{}",
+            answer(&OperatorResponse::Capacity(view), Style::plain(110))
+        )
     };
     expect![[r#"
         0 risks
@@ -244,11 +343,25 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
 #[test]
 fn disk_forecast_needs_the_retention() {
     let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0 led b1 of 1 isr 1 min 1\n"));
-    let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
+    let id = *monitor
+        .readings
+        .topology()
+        .unwrap()
+        .partitions
+        .keys()
+        .next()
+        .unwrap();
     for minute in 0..=1440 {
         let (at, bytes) = (START.plus(MINUTE * minute), u64::from(minute) * 60_000_000);
-        let dirs = vec![log_dir("/data", Some((500_000_000_000, 500_000_000_000 - bytes)))];
-        note(&mut monitor, at, Fact::LogDirs(log_dirs_reading(1, at, dirs, [(id, bytes)].into())));
+        let dirs = vec![log_dir(
+            "/data",
+            Some((500_000_000_000, 500_000_000_000 - bytes)),
+        )];
+        note(
+            &mut monitor,
+            at,
+            Fact::LogDirs(log_dirs_reading(1, at, dirs, [(id, bytes)].into())),
+        );
     }
     let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
     expect![[r#"
@@ -279,30 +392,67 @@ fn certificates_are_a_risk_near_the_end_of_their_lifetime() {
         lifetime: Duration::from_millis(lifetime_days * DAY_MS),
     });
     let found: Vec<_> = super::risks::expiring_certificates(certificates, 2 * DAY_MS).collect();
-    let expected = [("/etc/tanist/kafka.crt", 13), ("kafka-2:9093", 1)]
-        .map(|(name, day)| Risk::CertificateExpires { certificate: name.to_owned(), expires_wall_ms: day * DAY_MS });
+    let expected = [("/etc/tanist/kafka.crt", 13), ("kafka-2:9093", 1)].map(|(name, day)| {
+        Risk::CertificateExpires {
+            certificate: name.to_owned(),
+            expires_wall_ms: day * DAY_MS,
+        }
+    });
     assert_eq!(found, expected);
 }
 
 #[test]
 fn reassignment_is_stalled_after_ten_minutes_without_progress() {
-    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p1 led b1 of 1,2,3 isr 1,2 min 1\n"));
+    let mut monitor = monitor_at(
+        START,
+        &format!("{THREE_RACKS}p0..p1 led b1 of 1,2,3 isr 1,2 min 1\n"),
+    );
     let is_stalled = |monitor: &Monitor, now| {
         let view = risks(monitor, now, 2);
         format!("{:?}", view.risks).contains("StalledReassignment")
     };
-    let moves =
-        |numbers: &[i32]| numbers.iter().map(|number| (partition(*number), OngoingReassignment::default())).collect();
-    // The copy of partition 0 advances each minute, and that of partition 1 stops after five minutes.
+    let moves = |numbers: &[i32]| {
+        numbers
+            .iter()
+            .map(|number| (partition(*number), OngoingReassignment::default()))
+            .collect()
+    };
+    // The copy of partition 0 advances each minute, and that of partition 1 stops after five
+    // minutes.
     for minute in 0..=20 {
         let at = START.plus(MINUTE * minute);
-        let end = |offset: u32| LogEnd { offset: Offset(offset.into()), leader_epoch: Some(LeaderEpoch(7)) };
-        let log_ends = [(partition(0), end(100 * minute)), (partition(1), end(100 * minute.min(5)))].into();
-        note(&mut monitor, at, Fact::Offsets(offsets_reading(3, at, log_ends)));
-        note(&mut monitor, at, Fact::Reassignments { sent_at: at, partitions: moves(&[0, 1]) });
+        let end = |offset: u32| LogEnd {
+            offset: Offset(offset.into()),
+            leader_epoch: Some(LeaderEpoch(7)),
+        };
+        let log_ends = [
+            (partition(0), end(100 * minute)),
+            (partition(1), end(100 * minute.min(5))),
+        ]
+        .into();
+        note(
+            &mut monitor,
+            at,
+            Fact::Offsets(offsets_reading(3, at, log_ends)),
+        );
+        note(
+            &mut monitor,
+            at,
+            Fact::Reassignments {
+                sent_at: at,
+                partitions: moves(&[0, 1]),
+            },
+        );
         assert_eq!(is_stalled(&monitor, at), 15 <= minute, "minute {minute}");
     }
     let at = START.plus(MINUTE * 21);
-    note(&mut monitor, at, Fact::Reassignments { sent_at: at, partitions: moves(&[0]) });
+    note(
+        &mut monitor,
+        at,
+        Fact::Reassignments {
+            sent_at: at,
+            partitions: moves(&[0]),
+        },
+    );
     assert!(!is_stalled(&monitor, at));
 }

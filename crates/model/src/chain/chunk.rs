@@ -1,12 +1,14 @@
 //! Splits records that are too large for one Raft entry into chunks, and joins them again.
 //!
-//! A record of at most [`ENTRY_BYTES_MAX`] bytes is one entry that contains its canonical JSON, so it begins with `{`.
-//! A longer record becomes several entries. Each contains the byte 0x01, the SHA-256 of the whole record, the number of
-//! the chunk (from 1), the number of chunks (both as two big-endian bytes) and up to [`ENTRY_BYTES_MAX`] bytes of the
-//! record. The record gets its number in the audit log when its last chunk is committed.
+//! A record of at most [`ENTRY_BYTES_MAX`] bytes is one entry that contains its canonical JSON, so
+//! it begins with `{`. A longer record becomes several entries. Each contains the byte 0x01, the
+//! SHA-256 of the whole record, the number of the chunk (from 1), the number of chunks (both as two
+//! big-endian bytes) and up to [`ENTRY_BYTES_MAX`] bytes of the record. The record gets its number
+//! in the audit log when its last chunk is committed.
 //!
-//! One leader proposes all chunks of a record in a row. If another record begins before the last chunk has arrived, the
-//! leader has changed and the rest will never come. So the assembler keeps at most one unfinished record.
+//! One leader proposes all chunks of a record in a row. If another record begins before the last
+//! chunk has arrived, the leader has changed and the rest will never come. So the assembler keeps
+//! at most one unfinished record.
 
 use thiserror::Error;
 
@@ -26,7 +28,8 @@ const FRAME_BYTES: usize = 1 + 32 + 2 + 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunk {
-    /// The digest of the whole record. It identifies the record and shows whether the joined chunks are right.
+    /// The digest of the whole record. It identifies the record and shows whether the joined chunks
+    /// are right.
     pub record_digest: Digest,
     pub number: u16,
     pub total: u16,
@@ -56,18 +59,31 @@ pub fn to_entries(record: Vec<u8>) -> Result<Vec<Vec<u8>>, ChunkError> {
     Ok(to_chunks(&record)?.iter().map(Chunk::encode).collect())
 }
 
-/// Splits a record into chunks; a short record becomes one chunk. Returns [`ChunkError::TooLong`] if it is too large.
+/// Splits a record into chunks; a short record becomes one chunk. Returns [`ChunkError::TooLong`]
+/// if it is too large.
 fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
-    let too_long = ChunkError::TooLong { bytes: record.len() };
-    let total = u16::try_from(record.len().div_ceil(ENTRY_BYTES_MAX).max(1)).map_err(|_| too_long.clone())?;
+    let too_long = ChunkError::TooLong {
+        bytes: record.len(),
+    };
+    let total = u16::try_from(record.len().div_ceil(ENTRY_BYTES_MAX).max(1))
+        .map_err(|_| too_long.clone())?;
     if PIECES_MAX < total {
         return Err(too_long);
     }
     let record_digest = sha256(record);
-    let pieces: Vec<&[u8]> = if record.is_empty() { vec![record] } else { record.chunks(ENTRY_BYTES_MAX).collect() };
+    let pieces: Vec<&[u8]> = if record.is_empty() {
+        vec![record]
+    } else {
+        record.chunks(ENTRY_BYTES_MAX).collect()
+    };
     Ok((1..=total)
         .zip(pieces)
-        .map(|(number, piece)| Chunk { record_digest, number, total, bytes: piece.to_vec() })
+        .map(|(number, piece)| Chunk {
+            record_digest,
+            number,
+            total,
+            bytes: piece.to_vec(),
+        })
         .collect())
 }
 
@@ -82,7 +98,8 @@ impl Chunk {
         out
     }
 
-    /// Parses a Raft entry. Returns [`ChunkError::Malformed`] for input that [`Self::encode`] cannot have written.
+    /// Parses a Raft entry. Returns [`ChunkError::Malformed`] for input that [`Self::encode`]
+    /// cannot have written.
     pub fn decode(entry: &[u8]) -> Result<Self, ChunkError> {
         let short = ChunkError::Malformed("shorter than the header of a chunk");
         let (tag, rest) = entry.split_first().ok_or(short.clone())?;
@@ -98,20 +115,23 @@ impl Chunk {
         let last = chunk.number == chunk.total;
         match () {
             () if *tag != CHUNK_TAG => Err(ChunkError::Malformed("unknown first byte")),
-            () if chunk.number == 0 || chunk.total < chunk.number => {
-                Err(ChunkError::Malformed("the chunk number is 0 or above the number of chunks"))
-            }
+            () if chunk.number == 0 || chunk.total < chunk.number => Err(ChunkError::Malformed(
+                "the chunk number is 0 or above the number of chunks",
+            )),
             () if PIECES_MAX < chunk.total => Err(ChunkError::Malformed("too many chunks")),
-            () if ENTRY_BYTES_MAX < bytes.len() => Err(ChunkError::Malformed("the chunk is too long")),
-            () if !last && bytes.len() != ENTRY_BYTES_MAX => {
-                Err(ChunkError::Malformed("a chunk before the last one is too short"))
+            () if ENTRY_BYTES_MAX < bytes.len() => {
+                Err(ChunkError::Malformed("the chunk is too long"))
             }
+            () if !last && bytes.len() != ENTRY_BYTES_MAX => Err(ChunkError::Malformed(
+                "a chunk before the last one is too short",
+            )),
             () => Ok(chunk),
         }
     }
 }
 
-/// Joins Raft entries into records. It is part of the replicated state, so all nodes get the same records.
+/// Joins Raft entries into records. It is part of the replicated state, so all nodes get the same
+/// records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assembler {
     unfinished: Option<Unfinished>,
@@ -128,14 +148,16 @@ struct Unfinished {
 impl Assembler {
     /// Adds the next Raft entry. Returns a record if the entry completes it.
     ///
-    /// If the entry does not fit, returns an error and keeps the unfinished record, so a repeated chunk does no harm.
-    /// If the joined record does not match its digest, drops the record.
+    /// If the entry does not fit, returns an error and keeps the unfinished record, so a repeated
+    /// chunk does no harm. If the joined record does not match its digest, drops the record.
     pub fn push_entry(&mut self, entry: &[u8]) -> Result<Option<Vec<u8>>, ChunkError> {
         if entry.first() != Some(&b'{') {
             return self.push(Chunk::decode(entry)?);
         }
         if ENTRY_BYTES_MAX < entry.len() {
-            return Err(ChunkError::Malformed("the record is too long for one entry"));
+            return Err(ChunkError::Malformed(
+                "the record is too long for one entry",
+            ));
         }
         // A complete record between two chunks can only come from a new leader.
         self.unfinished = None;
@@ -145,13 +167,25 @@ impl Assembler {
     /// Adds the next chunk, as [`Self::push_entry`] does.
     pub fn push(&mut self, chunk: Chunk) -> Result<Option<Vec<u8>>, ChunkError> {
         if chunk.number == 1 {
-            let Chunk { record_digest, total, bytes, .. } = chunk;
-            self.unfinished = Some(Unfinished { record_digest, total, next_number: 2, bytes });
+            let Chunk {
+                record_digest,
+                total,
+                bytes,
+                ..
+            } = chunk;
+            self.unfinished = Some(Unfinished {
+                record_digest,
+                total,
+                next_number: 2,
+                bytes,
+            });
         } else {
             let unfinished = self.unfinished.as_mut().filter(|unfinished| {
                 unfinished.record_digest == chunk.record_digest && unfinished.total == chunk.total
             });
-            let unfinished = unfinished.ok_or(ChunkError::AnotherRecord { got: chunk.record_digest })?;
+            let unfinished = unfinished.ok_or(ChunkError::AnotherRecord {
+                got: chunk.record_digest,
+            })?;
             if chunk.number != unfinished.next_number {
                 let (got, wanted, total) = (chunk.number, unfinished.next_number, unfinished.total);
                 return Err(ChunkError::OutOfOrder { got, wanted, total });
@@ -159,10 +193,14 @@ impl Assembler {
             unfinished.bytes.extend_from_slice(&chunk.bytes);
             unfinished.next_number = unfinished.next_number.saturating_add(1);
         }
-        let done = self.unfinished.take_if(|unfinished| unfinished.total < unfinished.next_number);
+        let done = self
+            .unfinished
+            .take_if(|unfinished| unfinished.total < unfinished.next_number);
         match done {
             Some(done) if sha256(&done.bytes) == done.record_digest => Ok(Some(done.bytes)),
-            Some(done) => Err(ChunkError::WrongDigest { record_digest: done.record_digest }),
+            Some(done) => Err(ChunkError::WrongDigest {
+                record_digest: done.record_digest,
+            }),
             None => Ok(None),
         }
     }
@@ -174,18 +212,32 @@ impl Assembler {
 
     #[cfg(test)]
     fn held_bytes(&self) -> usize {
-        self.unfinished.as_ref().map_or(0, |unfinished| unfinished.bytes.len())
+        self.unfinished
+            .as_ref()
+            .map_or(0, |unfinished| unfinished.bytes.len())
     }
 
     /// Returns entries that give another assembler the same state. Raft snapshots contain them.
     pub fn to_entries(&self) -> Vec<Vec<u8>> {
-        let Some(Unfinished { record_digest, total, bytes: joined, .. }) = &self.unfinished else {
+        let Some(Unfinished {
+            record_digest,
+            total,
+            bytes: joined,
+            ..
+        }) = &self.unfinished
+        else {
             return Vec::new();
         };
         let pieces = (1..).zip(joined.chunks(ENTRY_BYTES_MAX));
         pieces
             .map(|(number, piece)| {
-                Chunk { record_digest: *record_digest, number, total: *total, bytes: piece.to_vec() }.encode()
+                Chunk {
+                    record_digest: *record_digest,
+                    number,
+                    total: *total,
+                    bytes: piece.to_vec(),
+                }
+                .encode()
             })
             .collect()
     }
@@ -197,14 +249,19 @@ mod tests {
     use proptest::prelude::*;
 
     fn record(bytes: usize, salt: u8) -> Vec<u8> {
-        let mut record: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).unwrap_or(0) ^ salt).collect();
+        let mut record: Vec<u8> = (0..bytes)
+            .map(|n| u8::try_from(n % 251).unwrap_or(0) ^ salt)
+            .collect();
         record[0] = b'{';
         record
     }
 
     fn join(entries: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ChunkError> {
         let mut assembler = Assembler::default();
-        entries.iter().filter_map(|entry| assembler.push_entry(entry).transpose()).collect()
+        entries
+            .iter()
+            .filter_map(|entry| assembler.push_entry(entry).transpose())
+            .collect()
     }
 
     #[test]
@@ -212,14 +269,23 @@ mod tests {
         let whole = record(ENTRY_BYTES_MAX, 0);
         assert_eq!(to_entries(whole.clone()), Ok(vec![whole]));
         let entries = to_entries(record(ENTRY_BYTES_MAX + 1, 0)).expect("cut");
-        assert_eq!(entries.iter().map(Vec::len).collect::<Vec<_>>(), [ENTRY_BYTES_MAX + FRAME_BYTES, 1 + FRAME_BYTES]);
+        assert_eq!(
+            entries.iter().map(Vec::len).collect::<Vec<_>>(),
+            [ENTRY_BYTES_MAX + FRAME_BYTES, 1 + FRAME_BYTES]
+        );
     }
 
     #[test]
     fn too_long_record_is_rejected() {
         let max = usize::from(PIECES_MAX) * ENTRY_BYTES_MAX;
-        assert_eq!(to_chunks(&vec![b'{'; max]).map(|chunks| chunks.len()), Ok(usize::from(PIECES_MAX)));
-        assert_eq!(to_chunks(&vec![b'{'; max + 1]), Err(ChunkError::TooLong { bytes: max + 1 }));
+        assert_eq!(
+            to_chunks(&vec![b'{'; max]).map(|chunks| chunks.len()),
+            Ok(usize::from(PIECES_MAX))
+        );
+        assert_eq!(
+            to_chunks(&vec![b'{'; max + 1]),
+            Err(ChunkError::TooLong { bytes: max + 1 })
+        );
     }
 
     #[test]
@@ -228,12 +294,36 @@ mod tests {
         let chunks = to_chunks(&whole).expect("cut");
         let other = to_chunks(&record(3 * ENTRY_BYTES_MAX, 2)).expect("cut");
         let mut assembler = Assembler::default();
-        assert_eq!(assembler.push(chunks[1].clone()), Err(ChunkError::AnotherRecord { got: chunks[1].record_digest }));
+        assert_eq!(
+            assembler.push(chunks[1].clone()),
+            Err(ChunkError::AnotherRecord {
+                got: chunks[1].record_digest
+            })
+        );
         assert_eq!(assembler.push(chunks[0].clone()), Ok(None));
-        assert_eq!(assembler.push(chunks[2].clone()), Err(ChunkError::OutOfOrder { got: 3, wanted: 2, total: 3 }));
-        assert_eq!(assembler.push(other[1].clone()), Err(ChunkError::AnotherRecord { got: other[1].record_digest }));
+        assert_eq!(
+            assembler.push(chunks[2].clone()),
+            Err(ChunkError::OutOfOrder {
+                got: 3,
+                wanted: 2,
+                total: 3
+            })
+        );
+        assert_eq!(
+            assembler.push(other[1].clone()),
+            Err(ChunkError::AnotherRecord {
+                got: other[1].record_digest
+            })
+        );
         assert_eq!(assembler.push(chunks[1].clone()), Ok(None));
-        assert_eq!(assembler.push(chunks[1].clone()), Err(ChunkError::OutOfOrder { got: 2, wanted: 3, total: 3 }));
+        assert_eq!(
+            assembler.push(chunks[1].clone()),
+            Err(ChunkError::OutOfOrder {
+                got: 2,
+                wanted: 3,
+                total: 3
+            })
+        );
         assert_eq!(assembler.push(chunks[2].clone()), Ok(Some(whole)));
         assert_eq!(assembler.held_bytes(), 0);
     }
@@ -257,7 +347,9 @@ mod tests {
         assert_eq!(assembler.push(chunks[0].clone()), Ok(None));
         assert_eq!(
             assembler.push(chunks[1].clone()),
-            Err(ChunkError::WrongDigest { record_digest: chunks[1].record_digest })
+            Err(ChunkError::WrongDigest {
+                record_digest: chunks[1].record_digest
+            })
         );
         assert_eq!(assembler, Assembler::default());
     }
@@ -267,7 +359,12 @@ mod tests {
         let whole = record(3 * ENTRY_BYTES_MAX, 1);
         let entries = to_entries(whole.clone()).expect("cut");
         let mut original = Assembler::default();
-        assert_eq!(original.push_entry(&entries[0]).and(original.push_entry(&entries[1])), Ok(None));
+        assert_eq!(
+            original
+                .push_entry(&entries[0])
+                .and(original.push_entry(&entries[1])),
+            Ok(None)
+        );
         let mut restored = Assembler::default();
         for entry in original.to_entries() {
             assert_eq!(restored.push_entry(&entry), Ok(None));

@@ -1,11 +1,12 @@
 //! The export format of the audit log: NDJSON that anyone can verify with a hash function.
 //!
 //! Every line is canonical JSON and ends in one newline. The first line is the header
-//! `{"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}`. The export begins after record
-//! `N` with the hash `H`, which are 0 and `Z` in a complete export. `Z` is 64 zeros.
+//! `{"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}`. The export begins after record `N` with the hash `H`, which are 0 and `Z` in a complete export. `Z`
+//! is 64 zeros.
 //!
-//! Every other line is `{"hash":H,"index":N,"record":R}`. `R` contains the original bytes of the record: everything
-//! between `"record":` and the last `}` of the line. `H` is the hash of the record in the chain (see [`super`]).
+//! Every other line is `{"hash":H,"index":N,"record":R}`. `R` contains the original bytes of the
+//! record: everything between `"record":` and the last `}` of the line. `H` is the hash of the
+//! record in the chain (see [`super`]).
 
 use std::fmt;
 use std::io::{self, BufRead, Read};
@@ -14,8 +15,12 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::chunk::{ENTRY_BYTES_MAX, PIECES_MAX};
-use super::{ChainCheck, ChainHead, ChainedRecord, GENESIS_HASH, HeadComparison, compare_heads, verify};
-use crate::canonical_json::{CanonicalError, from_canonical_bytes, require_canonical, to_canonical_bytes};
+use super::{
+    ChainCheck, ChainHead, ChainedRecord, GENESIS_HASH, HeadComparison, compare_heads, verify,
+};
+use crate::canonical_json::{
+    CanonicalError, from_canonical_bytes, require_canonical, to_canonical_bytes,
+};
 use crate::ids::{Digest, RecordIndex};
 
 pub const FORMAT: &str = "tanist-audit-1";
@@ -23,7 +28,8 @@ pub const FORMAT: &str = "tanist-audit-1";
 /// The first line of an export.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportHeader {
-    /// The head before the first exported record. It is [`ChainHead::GENESIS`] in a complete export.
+    /// The head before the first exported record. It is [`ChainHead::GENESIS`] in a complete
+    /// export.
     pub after: ChainHead,
     pub cluster: String,
     pub format: String,
@@ -32,7 +38,12 @@ pub struct ExportHeader {
 
 impl ExportHeader {
     pub fn new(cluster: &str, after: ChainHead) -> Self {
-        Self { after, cluster: cluster.to_owned(), format: FORMAT.to_owned(), genesis: GENESIS_HASH }
+        Self {
+            after,
+            cluster: cluster.to_owned(),
+            format: FORMAT.to_owned(),
+            genesis: GENESIS_HASH,
+        }
     }
 
     /// Returns the line without its newline.
@@ -43,32 +54,56 @@ impl ExportHeader {
 
 /// Returns the line of a record without its newline.
 pub fn to_line(link: &ChainedRecord) -> Vec<u8> {
-    let mut line = format!("{{\"hash\":\"{}\",\"index\":{},\"record\":", link.hash, link.index).into_bytes();
+    let mut line = format!(
+        "{{\"hash\":\"{}\",\"index\":{},\"record\":",
+        link.hash, link.index
+    )
+    .into_bytes();
     line.extend_from_slice(&link.bytes);
     line.push(b'}');
     line
 }
 
 pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
-    let rest = line.strip_prefix(b"{\"hash\":\"").ok_or(LineError("it does not open with a hash"))?;
-    let (hash, rest) = rest.split_at_checked(64).ok_or(LineError("its hash is cut off"))?;
-    let hash =
-        std::str::from_utf8(hash).ok().and_then(|hash| hash.parse().ok()).ok_or(LineError("its hash is no hash"))?;
-    let rest = rest.strip_prefix(b"\",\"index\":").ok_or(LineError("it has no index after the hash"))?;
+    let rest = line
+        .strip_prefix(b"{\"hash\":\"")
+        .ok_or(LineError("it does not open with a hash"))?;
+    let (hash, rest) = rest
+        .split_at_checked(64)
+        .ok_or(LineError("its hash is cut off"))?;
+    let hash = std::str::from_utf8(hash)
+        .ok()
+        .and_then(|hash| hash.parse().ok())
+        .ok_or(LineError("its hash is no hash"))?;
+    let rest = rest
+        .strip_prefix(b"\",\"index\":")
+        .ok_or(LineError("it has no index after the hash"))?;
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let (index, rest) = rest.split_at_checked(digits).ok_or(LineError("its index is cut off"))?;
+    let (index, rest) = rest
+        .split_at_checked(digits)
+        .ok_or(LineError("its index is cut off"))?;
     let index: u64 = std::str::from_utf8(index)
         .ok()
         .and_then(|index| index.parse().ok())
         .ok_or(LineError("its index is no number"))?;
-    let rest = rest.strip_prefix(b",\"record\":").ok_or(LineError("it has no record after the index"))?;
+    let rest = rest
+        .strip_prefix(b",\"record\":")
+        .ok_or(LineError("it has no record after the index"))?;
     let bytes = rest.strip_suffix(b"}").ok_or(LineError("it is cut off"))?;
     if require_canonical(bytes).is_err() {
         return Err(LineError("its record is not canonical JSON"));
     }
-    let link = ChainedRecord { index: RecordIndex(index), bytes: bytes.to_vec(), hash };
+    let link = ChainedRecord {
+        index: RecordIndex(index),
+        bytes: bytes.to_vec(),
+        hash,
+    };
     // Leading zeros and upper-case digits parse to the same values, but only one form is allowed.
-    if to_line(&link) == line { Ok(link) } else { Err(LineError("its hash or index is not in the standard form")) }
+    if to_line(&link) == line {
+        Ok(link)
+    } else {
+        Err(LineError("its hash or index is not in the standard form"))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -109,13 +144,27 @@ impl fmt::Display for ExportCheck {
         match self {
             Self::Good { header, head } => {
                 let records = head.index.0.saturating_sub(header.after.index.0);
-                write!(f, "intact: {records} records of cluster {}, head {head}", header.cluster)
+                write!(
+                    f,
+                    "intact: {records} records of cluster {}, head {head}",
+                    header.cluster
+                )
             }
             Self::BadHeader(error) => write!(f, "not an audit export: {error}"),
             Self::Broken(verdict) => write!(f, "{verdict}"),
-            Self::BadLine { at, line, why } => write!(f, "broken: record {at} should stand in line {line}, but {why}"),
-            Self::HeadMismatch { head, comparison: HeadComparison::RecordsMissing { records } } => {
-                write!(f, "broken: record {} was dropped, the last {records} records are missing", head.next_index())
+            Self::BadLine { at, line, why } => write!(
+                f,
+                "broken: record {at} should stand in line {line}, but {why}"
+            ),
+            Self::HeadMismatch {
+                head,
+                comparison: HeadComparison::RecordsMissing { records },
+            } => {
+                write!(
+                    f,
+                    "broken: record {} was dropped, the last {records} records are missing",
+                    head.next_index()
+                )
             }
             Self::HeadMismatch { head, comparison } => {
                 write!(f, "broken: the chain ends in {head}, which {comparison}")
@@ -126,8 +175,8 @@ impl fmt::Display for ExportCheck {
 
 const LINE_BYTES_MAX: usize = PIECES_MAX as usize * ENTRY_BYTES_MAX + 256;
 
-/// Splits input into lines without newlines. It cuts lines that are longer than any record; the parser then rejects
-/// them.
+/// Splits input into lines without newlines. It cuts lines that are longer than any record; the
+/// parser then rejects them.
 pub fn read_lines(mut from: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
     std::iter::from_fn(move || {
         let mut line = Vec::new();
@@ -145,8 +194,8 @@ pub fn read_lines(mut from: impl BufRead) -> impl Iterator<Item = io::Result<Vec
 
 /// Verifies an export. If `wanted` is given, the chain must contain this head.
 ///
-/// Without a head from another place, missing records at the end go unnoticed. Returns an error if a line cannot be
-/// read.
+/// Without a head from another place, missing records at the end go unnoticed. Returns an error if
+/// a line cannot be read.
 pub fn verify_export(
     lines: impl IntoIterator<Item = io::Result<Vec<u8>>>,
     wanted: Option<ChainHead>,
@@ -163,8 +212,10 @@ pub fn verify_export(
         let read = bytes.map(|bytes| from_line(&bytes));
         match read {
             Ok(Ok(link)) => {
-                hash_at_wanted =
-                    wanted.filter(|wanted| wanted.index == link.index).map(|_| link.hash).or(hash_at_wanted);
+                hash_at_wanted = wanted
+                    .filter(|wanted| wanted.index == link.index)
+                    .map(|_| link.hash)
+                    .or(hash_at_wanted);
                 return Some(link);
             }
             Ok(Err(why)) => stop = Ok(Some((line, why))),
@@ -176,17 +227,30 @@ pub fn verify_export(
     let head = match (verdict, stop?) {
         (broken @ ChainCheck::Broken { .. }, _) => return Ok(ExportCheck::Broken(broken)),
         (ChainCheck::Intact(head), Some((line, why))) => {
-            return Ok(ExportCheck::BadLine { at: head.next_index(), line, why });
+            return Ok(ExportCheck::BadLine {
+                at: head.next_index(),
+                line,
+                why,
+            });
         }
         (ChainCheck::Intact(head), None) => head,
     };
-    let hash_at = |index| if index == header.after.index { Some(header.after.hash) } else { hash_at_wanted };
-    Ok(match wanted.map(|wanted| compare_heads(head, wanted, hash_at)) {
-        None | Some(HeadComparison::Contains { .. }) => ExportCheck::Good { header, head },
-        Some(comparison @ (HeadComparison::RecordsMissing { .. } | HeadComparison::Differs { .. })) => {
-            ExportCheck::HeadMismatch { head, comparison }
+    let hash_at = |index| {
+        if index == header.after.index {
+            Some(header.after.hash)
+        } else {
+            hash_at_wanted
         }
-    })
+    };
+    Ok(
+        match wanted.map(|wanted| compare_heads(head, wanted, hash_at)) {
+            None | Some(HeadComparison::Contains { .. }) => ExportCheck::Good { header, head },
+            Some(
+                comparison @ (HeadComparison::RecordsMissing { .. }
+                | HeadComparison::Differs { .. }),
+            ) => ExportCheck::HeadMismatch { head, comparison },
+        },
+    )
 }
 
 fn read_header(line: &[u8]) -> Result<ExportHeader, String> {
@@ -207,19 +271,30 @@ mod tests {
 
     fn export(records: u64) -> (Vec<Vec<u8>>, Vec<ChainHead>) {
         let mut heads = vec![ChainHead::GENESIS];
-        let mut lines = vec![ExportHeader::new("cluster-1", ChainHead::GENESIS).to_line().expect("canonical")];
+        let mut lines = vec![
+            ExportHeader::new("cluster-1", ChainHead::GENESIS)
+                .to_line()
+                .expect("canonical"),
+        ];
         for n in 1..=records {
             let bytes = format!("{{\"n\":{n},\"what\":\"élan}}\"}}").into_bytes();
             let head = heads[heads.len() - 1].extend(&bytes);
             heads.push(head);
-            lines.push(to_line(&ChainedRecord { index: head.index, bytes, hash: head.hash }));
+            lines.push(to_line(&ChainedRecord {
+                index: head.index,
+                bytes,
+                hash: head.hash,
+            }));
         }
         (lines, heads)
     }
 
     /// Verifies the lines as bytes of a file.
     fn judge(lines: Vec<Vec<u8>>, wanted: Option<ChainHead>) -> ExportCheck {
-        let file: Vec<u8> = lines.into_iter().flat_map(|line| [line, b"\n".to_vec()].concat()).collect();
+        let file: Vec<u8> = lines
+            .into_iter()
+            .flat_map(|line| [line, b"\n".to_vec()].concat())
+            .collect();
         verify_export(read_lines(file.as_slice()), wanted).expect("memory reads")
     }
 
@@ -232,12 +307,19 @@ mod tests {
     }
 
     fn replace(line: &mut Vec<u8>, from: &str, to: &str) {
-        *line = String::from_utf8(line.clone()).expect("utf-8").replace(from, to).into_bytes();
+        *line = String::from_utf8(line.clone())
+            .expect("utf-8")
+            .replace(from, to)
+            .into_bytes();
     }
 
     #[test]
     fn intact_export_is_accepted() {
-        check(|_| {}, None, "intact: 7 records of cluster cluster-1, head 7:");
+        check(
+            |_| {},
+            None,
+            "intact: 7 records of cluster cluster-1, head 7:",
+        );
         check(|_| {}, Some(7), "intact: 7 records");
         check(|_| {}, Some(3), "intact: 7 records");
         check(|lines| lines.truncate(1), Some(0), "intact: 0 records");
@@ -246,34 +328,68 @@ mod tests {
     #[test]
     fn export_may_begin_after_any_record() {
         let (lines, heads) = export(7);
-        let mut part = vec![ExportHeader::new("cluster-1", heads[4]).to_line().expect("canonical")];
+        let mut part = vec![
+            ExportHeader::new("cluster-1", heads[4])
+                .to_line()
+                .expect("canonical"),
+        ];
         part.extend_from_slice(&lines[5..]);
         assert!(judge(part.clone(), Some(heads[7])).is_good());
         assert!(judge(part.clone(), Some(heads[4])).is_good());
         part[0] = lines[0].clone();
-        assert_eq!(judge(part, None).to_string(), "broken: record 1 was dropped");
+        assert_eq!(
+            judge(part, None).to_string(),
+            "broken: record 1 was dropped"
+        );
     }
 
     #[test]
     fn tampering_is_reported_with_the_record_number() {
-        check(|lines| replace(&mut lines[4], "élan", "elan"), None, "broken: record 4 was changed");
-        check(|lines| drop(lines.remove(4)), None, "broken: record 4 was dropped");
-        check(|lines| lines.insert(4, lines[6].clone()), None, "broken: record 4 was re-ordered");
-        check(|lines| lines.insert(6, lines[2].clone()), None, "broken: record 2 was inserted");
-        check(|lines| lines.swap(4, 5), None, "broken: record 4 was re-ordered");
+        check(
+            |lines| replace(&mut lines[4], "élan", "elan"),
+            None,
+            "broken: record 4 was changed",
+        );
+        check(
+            |lines| drop(lines.remove(4)),
+            None,
+            "broken: record 4 was dropped",
+        );
+        check(
+            |lines| lines.insert(4, lines[6].clone()),
+            None,
+            "broken: record 4 was re-ordered",
+        );
+        check(
+            |lines| lines.insert(6, lines[2].clone()),
+            None,
+            "broken: record 2 was inserted",
+        );
+        check(
+            |lines| lines.swap(4, 5),
+            None,
+            "broken: record 4 was re-ordered",
+        );
     }
 
     #[test]
     fn missing_last_records_are_found_only_with_a_known_head() {
         check(|lines| lines.truncate(6), None, "intact: 5 records");
-        check(|lines| lines.truncate(6), Some(7), "broken: record 6 was dropped, the last 2 records are missing");
+        check(
+            |lines| lines.truncate(6),
+            Some(7),
+            "broken: record 6 was dropped, the last 2 records are missing",
+        );
         check(|lines| lines.truncate(6), Some(5), "intact: 5 records");
     }
 
     #[test]
     fn export_without_the_requested_head_is_rejected() {
         let (lines, _) = export(7);
-        let forged = ChainHead { index: RecordIndex(3), hash: sha256(b"forged") };
+        let forged = ChainHead {
+            index: RecordIndex(3),
+            hash: sha256(b"forged"),
+        };
         let text = judge(lines, Some(forged)).to_string();
         assert!(text.contains("differs at or before record 3"), "{text}");
     }
@@ -285,20 +401,41 @@ mod tests {
             None,
             "broken: record 4 should stand in line 5, but its record is not canonical",
         );
-        check(|lines| lines[4].truncate(90), None, "broken: record 4 should stand in line 5");
-        check(|lines| lines[7].truncate(100), None, "broken: record 7 should stand in line 8");
+        check(
+            |lines| lines[4].truncate(90),
+            None,
+            "broken: record 4 should stand in line 5",
+        );
+        check(
+            |lines| lines[7].truncate(100),
+            None,
+            "broken: record 7 should stand in line 8",
+        );
         check(
             |lines| replace(&mut lines[4], "\"index\":4", "\"index\":04"),
             None,
-            "broken: record 4 should stand in line 5, but its hash or index is not in the standard form",
+            "broken: record 4 should stand in line 5, but its hash or index is not in the \
+             standard form",
         );
-        check(|lines| lines.insert(3, Vec::new()), None, "broken: record 3 should stand in line 4");
+        check(
+            |lines| lines.insert(3, Vec::new()),
+            None,
+            "broken: record 3 should stand in line 4",
+        );
     }
 
     #[test]
     fn unknown_format_is_rejected() {
-        check(|lines| replace(&mut lines[0], "audit-1", "audit-2"), None, "not an audit export: its format is");
+        check(
+            |lines| replace(&mut lines[0], "audit-1", "audit-2"),
+            None,
+            "not an audit export: its format is",
+        );
         check(|lines| drop(lines.remove(0)), None, "not an audit export");
-        check(|lines| lines.clear(), None, "not an audit export: it is empty");
+        check(
+            |lines| lines.clear(),
+            None,
+            "not an audit export: it is empty",
+        );
     }
 }

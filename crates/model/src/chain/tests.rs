@@ -9,7 +9,11 @@ fn chain(records: u64) -> Vec<ChainedRecord> {
         .map(|n| {
             let bytes = format!("{{\"n\":{n}}}").into_bytes();
             head = head.extend(&bytes);
-            ChainedRecord { index: head.index, bytes, hash: head.hash }
+            ChainedRecord {
+                index: head.index,
+                bytes,
+                hash: head.hash,
+            }
         })
         .collect()
 }
@@ -23,7 +27,10 @@ fn check(links: Vec<ChainedRecord>, expected: &str) {
 fn hash_follows_the_documented_rule() {
     // Expected value: printf '%064x%016x7b7d' 0 1 | xxd -r -p | sha256sum
     let head = ChainHead::GENESIS.extend(b"{}");
-    assert_eq!(head.to_string(), "1:1bad765d926feacace97a8ddcd329a1f4254c208affc1ba86b3c7d59e8fba83e");
+    assert_eq!(
+        head.to_string(),
+        "1:1bad765d926feacace97a8ddcd329a1f4254c208affc1ba86b3c7d59e8fba83e"
+    );
     assert_eq!(head.to_string().parse(), Ok(head));
     assert_eq!(head.hash.short(), "1bad765d926f");
 }
@@ -32,10 +39,19 @@ fn hash_follows_the_documented_rule() {
 fn unchanged_chain_is_intact() {
     check(chain(0), "intact, 0 records");
     check(chain(9), "intact, 9 records");
-    let after = chain(4).last().map(|link| ChainHead { index: link.index, hash: link.hash }).expect("a record");
+    let after = chain(4)
+        .last()
+        .map(|link| ChainHead {
+            index: link.index,
+            hash: link.hash,
+        })
+        .expect("a record");
     assert!(matches!(
         verify(after, chain(9).split_off(4)),
-        ChainCheck::Intact(ChainHead { index: RecordIndex(9), .. })
+        ChainCheck::Intact(ChainHead {
+            index: RecordIndex(9),
+            ..
+        })
     ));
 }
 
@@ -70,7 +86,11 @@ fn dropped_record_is_found_after_renumbering() {
 #[test]
 fn inserted_record_is_found() {
     let mut links = chain(9);
-    let forged = ChainedRecord { index: RecordIndex(5), bytes: b"{}".to_vec(), hash: GENESIS_HASH };
+    let forged = ChainedRecord {
+        index: RecordIndex(5),
+        bytes: b"{}".to_vec(),
+        hash: GENESIS_HASH,
+    };
     links.insert(4, forged.clone());
     check(links, "broken: record 5 was inserted");
     let mut links = chain(9);
@@ -91,15 +111,43 @@ fn reordered_record_is_found() {
 #[test]
 fn comparison_with_another_head_finds_missing_last_records() {
     let links = chain(9);
-    let head_at = |n: usize| ChainHead { index: links[n - 1].index, hash: links[n - 1].hash };
-    let hash_at = |index: RecordIndex| links.get(usize::try_from(index.0).ok()? - 1).map(|link| link.hash);
-    assert_eq!(compare_heads(head_at(6), head_at(9), hash_at), HeadComparison::RecordsMissing { records: 3 });
-    assert_eq!(compare_heads(head_at(9), head_at(6), hash_at), HeadComparison::Contains { newer_records: 3 });
-    assert_eq!(compare_heads(head_at(9), ChainHead::GENESIS, hash_at), HeadComparison::Contains { newer_records: 9 });
-    let forged = ChainHead { index: RecordIndex(6), hash: GENESIS_HASH };
-    assert_eq!(compare_heads(head_at(9), forged, hash_at), HeadComparison::Differs { at: RecordIndex(6) });
-    let forged = ChainHead { index: RecordIndex(0), hash: head_at(1).hash };
-    assert_eq!(compare_heads(head_at(9), forged, hash_at), HeadComparison::Differs { at: RecordIndex(0) });
+    let head_at = |n: usize| ChainHead {
+        index: links[n - 1].index,
+        hash: links[n - 1].hash,
+    };
+    let hash_at = |index: RecordIndex| {
+        links
+            .get(usize::try_from(index.0).ok()? - 1)
+            .map(|link| link.hash)
+    };
+    assert_eq!(
+        compare_heads(head_at(6), head_at(9), hash_at),
+        HeadComparison::RecordsMissing { records: 3 }
+    );
+    assert_eq!(
+        compare_heads(head_at(9), head_at(6), hash_at),
+        HeadComparison::Contains { newer_records: 3 }
+    );
+    assert_eq!(
+        compare_heads(head_at(9), ChainHead::GENESIS, hash_at),
+        HeadComparison::Contains { newer_records: 9 }
+    );
+    let forged = ChainHead {
+        index: RecordIndex(6),
+        hash: GENESIS_HASH,
+    };
+    assert_eq!(
+        compare_heads(head_at(9), forged, hash_at),
+        HeadComparison::Differs { at: RecordIndex(6) }
+    );
+    let forged = ChainHead {
+        index: RecordIndex(0),
+        hash: head_at(1).hash,
+    };
+    assert_eq!(
+        compare_heads(head_at(9), forged, hash_at),
+        HeadComparison::Differs { at: RecordIndex(0) }
+    );
 }
 
 proptest! {

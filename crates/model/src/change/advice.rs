@@ -48,7 +48,11 @@ pub enum UncheckedLoad {
 #[serde(rename_all = "snake_case")]
 pub enum Problem {
     /// One broker has much more load than the others: its share of the mean, in percent.
-    UnevenLoad { goal: Goal, before_percent: u64, after_percent: u64 },
+    UnevenLoad {
+        goal: Goal,
+        before_percent: u64,
+        after_percent: u64,
+    },
     /// Partitions have several replicas in one rack although another rack has none.
     SharedRack {
         partitions: u32,
@@ -68,7 +72,11 @@ pub enum Problem {
     /// A write with `acks=all` succeeds when a single replica has it, although there are others.
     OneConfirmation { topic: TopicName, replicas: u32 },
     /// Brokers have often paused for longer than Kafka waits, and then continued without a restart.
-    ShortTimeout { timeout: KafkaTimeout, brokers: BTreeSet<BrokerId>, times: u32 },
+    ShortTimeout {
+        timeout: KafkaTimeout,
+        brokers: BTreeSet<BrokerId>,
+        times: u32,
+    },
     /// Each of these partitions has more load than a broker's fair share. The worst comes first.
     HotPartitions { partitions: Vec<HotPartition> },
 }
@@ -105,7 +113,9 @@ pub enum Remedy {
     Producers,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum KafkaTimeout {
     /// How long a broker may be silent before the controller fences it.
@@ -125,7 +135,9 @@ impl KafkaTimeout {
 }
 
 /// What should be even among the brokers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {
     /// From producers and from leaders.

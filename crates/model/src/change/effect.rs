@@ -13,11 +13,12 @@ use crate::time::Millis;
 pub struct Measurement {
     /// The broker that leads the most partitions: its share of the mean, in percent.
     pub leaders_percent: Option<u32>,
-    /// The broker to which producers write the most bytes: its share of the mean, in percent. `None` if they write so
-    /// little that it does not matter.
+    /// The broker to which producers write the most bytes: its share of the mean, in percent.
+    /// `None` if they write so little that it does not matter.
     pub busiest_broker: Option<(BrokerId, u32)>,
     pub fullest_disk_percent: Option<u8>,
-    /// The smallest number of racks that a partition of the change has. `None` if Kafka knows no racks.
+    /// The smallest number of racks that a partition of the change has. `None` if Kafka knows no
+    /// racks.
     pub racks: Option<u32>,
     /// How many partitions refuse writes with `acks=all`.
     pub refusing_writes: u32,
@@ -39,13 +40,16 @@ pub struct ChangeEffect {
 }
 
 /// What is worse after a change than before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Worsening {
     /// More partitions refuse writes with `acks=all`.
     RefusingWrites,
     /// More partitions have a replica that is not in sync.
     UnderReplicated,
-    /// A broker that leads more partitions because of the change is much busier than any broker was before.
+    /// A broker that leads more partitions because of the change is much busier than any broker was
+    /// before.
     BusierBroker,
 }

@@ -34,8 +34,9 @@ pub struct Change {
     pub steps_done: u16,
     /// Whether something remains to be removed at the end, such as a throttle.
     pub needs_cleanup: bool,
-    /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself change its settings, so
-    /// they keep their rates until they return. Without throttled replicas, a rate limits nothing.
+    /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself
+    /// change its settings, so they keep their rates until they return. Without throttled replicas,
+    /// a rate limits nothing.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub rates_left_on: BTreeSet<BrokerId>,
     /// Why the next step is held back, if that is the last decision.
@@ -133,7 +134,11 @@ pub enum ChangeRecord {
         against_rule: bool,
     },
     /// `by` and `request` are missing if Tanist changed the status itself.
-    StatusChanged { status: ChangeStatus, by: Option<Person>, request: Option<RequestId> },
+    StatusChanged {
+        status: ChangeStatus,
+        by: Option<Person>,
+        request: Option<RequestId>,
+    },
     /// The first step follows.
     Began {
         cluster: Measurement,
@@ -146,7 +151,9 @@ pub enum ChangeRecord {
 }
 
 /// Which part of a change a plan carries out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStage {
     /// The step with this index.
@@ -155,7 +162,8 @@ pub enum ChangeStage {
     Throttle {
         bytes_per_s: u64,
     },
-    /// Stops copying, because the change is paused or a broker has failed. Then restores the order of the replicas.
+    /// Stops copying, because the change is paused or a broker has failed. Then restores the order
+    /// of the replicas.
     StopCopying,
     Cleanup,
 }
@@ -177,7 +185,8 @@ pub enum ChangeCommand {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<Reason>,
     },
-    /// The same for programs with a language model: a person has to approve the change, whatever its risk.
+    /// The same for programs with a language model: a person has to approve the change, whatever
+    /// its risk.
     Suggest {
         request: ChangeRequest,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -213,48 +222,72 @@ pub enum ChangeCommand {
 
 impl ChangeCommand {
     pub fn preview(request: ChangeRequest) -> Self {
-        Self::Preview { request, reason: None }
+        Self::Preview {
+            request,
+            reason: None,
+        }
     }
 
     pub fn propose(request: ChangeRequest) -> Self {
-        Self::Propose { request, reason: None }
+        Self::Propose {
+            request,
+            reason: None,
+        }
     }
 
-    /// Returns the command that only shows the plan of this one. `None` if this one requests no change.
+    /// Returns the command that only shows the plan of this one. `None` if this one requests no
+    /// change.
     pub fn to_preview(&self) -> Option<Self> {
-        let (Self::Propose { request, reason } | Self::Suggest { request, reason }) = self else { return None };
-        Some(Self::Preview { request: request.clone(), reason: reason.clone() })
+        let (Self::Propose { request, reason } | Self::Suggest { request, reason }) = self else {
+            return None;
+        };
+        Some(Self::Preview {
+            request: request.clone(),
+            reason: reason.clone(),
+        })
     }
 
     /// Returns why the person wants the change.
     pub fn reason(&self) -> Option<&Reason> {
         match self {
-            Self::Preview { reason, .. } | Self::Propose { reason, .. } | Self::Suggest { reason, .. } => {
-                reason.as_ref()
-            }
+            Self::Preview { reason, .. }
+            | Self::Propose { reason, .. }
+            | Self::Suggest { reason, .. } => reason.as_ref(),
             _ => None,
         }
     }
 
-    /// Adds why the person wants the change. A setting of Tanist keeps it in its request, because it is shown with the value.
+    /// Adds why the person wants the change. A setting of Tanist keeps it in its request, because
+    /// it is shown with the value.
     pub fn give_reason(&mut self, given: Option<Reason>) {
         if let Self::Preview { request, reason }
         | Self::Propose { request, reason }
         | Self::Suggest { request, reason } = self
         {
-            let kept = if let ChangeRequest::TanistSetting { reason, .. } = request { reason } else { reason };
+            let kept = if let ChangeRequest::TanistSetting { reason, .. } = request {
+                reason
+            } else {
+                reason
+            };
             *kept = kept.take().or(given);
         }
     }
 
-    /// Returns whether Tanist has to make a plan before it can answer. In a large cluster, this takes seconds.
+    /// Returns whether Tanist has to make a plan before it can answer. In a large cluster, this
+    /// takes seconds.
     pub fn needs_plan(&self) -> bool {
         match self {
-            Self::Preview { request, .. } | Self::Propose { request, .. } | Self::Suggest { request, .. } => {
+            Self::Preview { request, .. }
+            | Self::Propose { request, .. }
+            | Self::Suggest { request, .. } => {
                 !matches!(request, ChangeRequest::TanistSetting { .. })
             }
             Self::Advise | Self::Approve { .. } | Self::Resume { .. } => true,
-            Self::List | Self::Show { .. } | Self::Withdraw { .. } | Self::Reject { .. } | Self::Pause { .. } => false,
+            Self::List
+            | Self::Show { .. }
+            | Self::Withdraw { .. }
+            | Self::Reject { .. }
+            | Self::Pause { .. } => false,
         }
     }
 }
@@ -333,7 +366,10 @@ impl Change {
             by,
             reason: None,
             requested_wall_ms,
-            status: ChangeStatus::AwaitingApproval { expires_at, doubt: None },
+            status: ChangeStatus::AwaitingApproval {
+                expires_at,
+                doubt: None,
+            },
             approvals: BTreeSet::new(),
             approvals_needed,
             steps_done: 0,
@@ -361,18 +397,27 @@ impl Change {
     /// Starts the change. It is done at once if Kafka has nothing to do.
     pub fn start(&mut self) {
         self.status = ChangeStatus::Running;
-        if self.plan.steps.iter().all(|step| matches!(step, ChangeStep::ChangeTanist { .. })) {
+        if self
+            .plan
+            .steps
+            .iter()
+            .all(|step| matches!(step, ChangeStep::ChangeTanist { .. }))
+        {
             (self.status, self.steps_done) = (ChangeStatus::Done, 1);
         }
     }
 
-    /// Returns the last step of the plan: it removes the throttle, and restores the one from before.
+    /// Returns the last step of the plan: it removes the throttle, and restores the one from
+    /// before.
     pub fn cleanup(&self) -> Option<ChangeStep> {
         let mut step = self.plan.finally.clone()?;
         if let ChangeStep::ChangeSettings { settings } = &mut step {
             let key = |change: &SettingChange| (change.owner, change.name.clone());
-            let before: BTreeMap<_, _> =
-                self.foreign_throttles.iter().map(|setting| (key(setting), &setting.to)).collect();
+            let before: BTreeMap<_, _> = self
+                .foreign_throttles
+                .iter()
+                .map(|setting| (key(setting), &setting.to))
+                .collect();
             for setting in settings {
                 if let Some(value) = before.get(&key(setting)) {
                     setting.to.clone_from(value);
@@ -382,11 +427,14 @@ impl Change {
         Some(step)
     }
 
-    /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied yet.
+    /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied
+    /// yet.
     pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
         let preview = &self.plan.preview;
         let (seconds, planned) = (preview.seconds?, preview.throttle_bytes_per_s?);
-        let seconds = seconds.checked_mul(u64::from(left))?.checked_div(u64::from(all))?;
+        let seconds = seconds
+            .checked_mul(u64::from(left))?
+            .checked_div(u64::from(all))?;
         // Tanist may have lowered the limit.
         let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
         seconds.checked_mul(slower).filter(|seconds| 0 < *seconds)
@@ -404,7 +452,9 @@ impl Change {
 
     pub fn has_ended(&self) -> bool {
         match self.status {
-            ChangeStatus::AwaitingApproval { .. } | ChangeStatus::Running | ChangeStatus::Paused { .. } => false,
+            ChangeStatus::AwaitingApproval { .. }
+            | ChangeStatus::Running
+            | ChangeStatus::Paused { .. } => false,
             ChangeStatus::Done
             | ChangeStatus::Rejected { .. }
             | ChangeStatus::Expired

@@ -1,4 +1,5 @@
-//! The answer to `tanist capacity`: how large topics are, how much arrives, and when disks are full.
+//! The answer to `tanist capacity`: how large topics are, how much arrives, and when disks are
+//! full.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,24 +12,31 @@ use crate::json::is_default;
 use crate::time::OptionalMillis;
 
 /// The traffic of a forecast.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Traffic {
     /// So many times the present traffic.
     pub times: u32,
-    /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7 days.
+    /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7
+    /// days.
     #[serde(default, skip_serializing_if = "is_default")]
     pub new_topic_bytes_per_s: u64,
 }
 
 impl Traffic {
-    pub const PRESENT: Self = Self { times: 1, new_topic_bytes_per_s: 0 };
+    pub const PRESENT: Self = Self {
+        times: 1,
+        new_topic_bytes_per_s: 0,
+    };
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CapacityView {
     #[serde(flatten)]
     pub traffic: Traffic,
-    /// A forecast needs the traffic of a whole day. This is the time that the node must still measure, if any.
+    /// A forecast needs the traffic of a whole day. This is the time that the node must still
+    /// measure, if any.
     #[serde(with = "OptionalMillis", rename = "known_in_ms")]
     pub known_in: Option<Duration>,
     /// The disk that fills up first comes first. Without a forecast, the fullest one does.
@@ -49,7 +57,10 @@ pub struct DiskView {
 
 impl DiskView {
     pub fn used_percent(&self) -> u64 {
-        self.total_bytes.saturating_sub(self.free_bytes).saturating_mul(100) / self.total_bytes.max(1)
+        self.total_bytes
+            .saturating_sub(self.free_bytes)
+            .saturating_mul(100)
+            / self.total_bytes.max(1)
     }
 }
 

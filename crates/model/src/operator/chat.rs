@@ -39,12 +39,20 @@ pub struct Interpretation {
 
 impl Interpretation {
     pub fn of(meaning: Meaning, focus: Focus) -> Self {
-        Self { meaning, others: Vec::new(), focus }
+        Self {
+            meaning,
+            others: Vec::new(),
+            focus,
+        }
     }
 
     /// Returns the commands that the operator may choose by their numbers.
     pub fn choices(&self) -> &[String] {
-        if let Meaning::Unclear(open) = &self.meaning { &open.choices } else { &self.others }
+        if let Meaning::Unclear(open) = &self.meaning {
+            &open.choices
+        } else {
+            &self.others
+        }
     }
 }
 
@@ -123,7 +131,12 @@ impl FromStr for Sentence {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let text = text.trim();
-        let bad = |wanted| Err(IdError { text: text.chars().take(40).collect(), wanted });
+        let bad = |wanted| {
+            Err(IdError {
+                text: text.chars().take(40).collect(),
+                wanted,
+            })
+        };
         if text.is_empty() {
             return bad("a question or a request: write what you want to know or to change");
         }

@@ -1,4 +1,5 @@
-//! Dry runs on a real cluster: `tanist whatif` tries a failure before it happens, and `tanist replay` makes a decision again.
+//! Dry runs on a real cluster: `tanist whatif` tries a failure before it happens, and
+//! `tanist replay` makes a decision again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -47,7 +48,8 @@ pub struct WhatIfView {
     #[serde(with = "OptionalMillis", rename = "isolates_after_ms")]
     pub isolates_after: Option<Duration>,
     pub controllers: ControllersAfter,
-    /// How many in-sync replicas are so new that their log ends are not known. The forecast takes them to be as long as the others.
+    /// How many in-sync replicas are so new that their log ends are not known. The forecast takes
+    /// them to be as long as the others.
     pub unread_replicas: usize,
     /// One for each failed broker that works now, in the order in which Tanist would decide.
     pub decisions: Vec<ForecastDecision>,
@@ -65,13 +67,16 @@ pub struct ForecastBasis {
     /// When the snapshot was taken, in milliseconds since 1970 UTC.
     pub wall_ms: u64,
     pub mode: Mode,
-    /// Partitions that accept no writes already. The forecast counts them only if they become worse.
+    /// Partitions that accept no writes already. The forecast counts them only if they become
+    /// worse.
     pub stopped: TopicCounts,
     pub unknown: BTreeSet<UnknownFact>,
 }
 
 /// Something that a forecast needs and does not know. More partitions can then stop than it says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum UnknownFact {
     /// The metadata is too old.
@@ -88,7 +93,8 @@ pub enum ControllersAfter {
     ElectAnother,
     /// Failed brokers are also controllers, and too few others are left.
     LoseMajority,
-    /// A rack fails, and the controllers are no brokers. Kafka does not say in which racks they are.
+    /// A rack fails, and the controllers are no brokers. Kafka does not say in which racks they
+    /// are.
     RacksUnknown,
 }
 
@@ -234,7 +240,8 @@ pub struct ReplayDifference {
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceCause {
     TriedSettings,
-    /// The same evidence and settings give another result. The rules have changed, or Tanist has a bug.
+    /// The same evidence and settings give another result. The rules have changed, or Tanist has a
+    /// bug.
     OtherRules,
 }
 
@@ -270,7 +277,8 @@ pub enum SilenceEnd {
 #[serde(rename_all = "snake_case")]
 pub enum ReplayRefusal {
     NoDecisions(IncidentId),
-    /// The settings of this decision are not among the records, or this version of Tanist does not know them.
+    /// The settings of this decision are not among the records, or this version of Tanist does not
+    /// know them.
     SettingsUnknown(RecordIndex),
     /// The setting does not exist, or the records cannot show its effect.
     CannotTry {
@@ -284,12 +292,15 @@ pub enum ReplayRefusal {
 }
 
 impl ActionSummary {
-    /// Returns what Tanist does in this mode. `inaction` is the reason why a plan does not exist or must not run.
+    /// Returns what Tanist does in this mode. `inaction` is the reason why a plan does not exist or
+    /// must not run.
     pub fn of(mode: Mode, ruling: Option<&GuardRuling>, inaction: Option<&Inaction>) -> Self {
         match (inaction, ruling) {
             (Some(why), _) => Self::DoesNotAct(why.clone()),
             (None, None) => Self::DoesNotNotice,
-            (None, Some(GuardRuling::Held(objections))) => Self::DoesNotAct(Inaction::Held(objections.clone())),
+            (None, Some(GuardRuling::Held(objections))) => {
+                Self::DoesNotAct(Inaction::Held(objections.clone()))
+            }
             (None, Some(_)) if mode == Mode::Observe => Self::OnlyRecords,
             (None, Some(GuardRuling::NeedsApproval { .. })) => Self::AsksForApproval,
             (None, Some(GuardRuling::Allowed)) => Self::Acts,
@@ -303,8 +314,8 @@ impl ActionSummary {
 }
 
 impl WhatIfView {
-    /// Returns the reaction that people most need to know: first one that keeps a plan from running. `None` if Tanist has nothing to
-    /// decide.
+    /// Returns the reaction that people most need to know: first one that keeps a plan from
+    /// running. `None` if Tanist has nothing to decide.
     pub fn reaction(&self) -> Option<&ActionSummary> {
         let rank = |reaction: &&ActionSummary| match reaction {
             ActionSummary::DoesNotAct(Inaction::Held(_)) | ActionSummary::DoesNotNotice => 0,
@@ -312,12 +323,19 @@ impl WhatIfView {
             ActionSummary::Acts => 2,
             ActionSummary::DoesNotAct(_) => 3,
         };
-        self.decisions.iter().map(|decision| &decision.conclusion.reaction).min_by_key(rank)
+        self.decisions
+            .iter()
+            .map(|decision| &decision.conclusion.reaction)
+            .min_by_key(rank)
     }
 
     /// Returns what happens if no person does anything.
     pub fn expected(&self) -> &FailureForecast {
-        if self.reaction() == Some(&ActionSummary::Acts) { &self.with_tanist } else { &self.kafka_alone }
+        if self.reaction() == Some(&ActionSummary::Acts) {
+            &self.with_tanist
+        } else {
+            &self.kafka_alone
+        }
     }
 
     /// Returns `true` if it is known that no further partition stops.
@@ -327,8 +345,13 @@ impl WhatIfView {
 
     /// Returns how many partitions the failing brokers lead now.
     pub fn leaders_lost(&self) -> u32 {
-        let failing = self.brokers.iter().filter(|broker| broker.fate == BrokerFate::Fails);
-        failing.map(|broker| broker.now.partitions).fold(0, u32::saturating_add)
+        let failing = self
+            .brokers
+            .iter()
+            .filter(|broker| broker.fate == BrokerFate::Fails);
+        failing
+            .map(|broker| broker.now.partitions)
+            .fold(0, u32::saturating_add)
     }
 }
 
@@ -348,7 +371,10 @@ impl SingleFailuresView {
 impl ReplayView {
     /// Returns `false` if a decision differs although its settings are the recorded ones.
     pub fn is_repeatable(&self) -> bool {
-        let mut differences = self.decisions.iter().filter_map(|decision| decision.difference.as_ref());
+        let mut differences = self
+            .decisions
+            .iter()
+            .filter_map(|decision| decision.difference.as_ref());
         differences.all(|difference| difference.cause == DifferenceCause::TriedSettings)
     }
 }
@@ -358,7 +384,13 @@ impl FromStr for TriedSetting {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let wanted = "a setting with a value, such as guard.blast_radius=0.5";
-        let (name, value) = text.split_once('=').ok_or_else(|| IdError { text: text.to_owned(), wanted })?;
-        Ok(Self { name: name.trim().to_owned(), value: value.trim().to_owned() })
+        let (name, value) = text.split_once('=').ok_or_else(|| IdError {
+            text: text.to_owned(),
+            wanted,
+        })?;
+        Ok(Self {
+            name: name.trim().to_owned(),
+            value: value.trim().to_owned(),
+        })
     }
 }

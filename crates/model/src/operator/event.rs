@@ -1,4 +1,5 @@
-//! Changes of the Kafka cluster, for `tanist events`. Each node keeps what it has seen, in this format.
+//! Changes of the Kafka cluster, for `tanist events`. Each node keeps what it has seen, in this
+//! format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -122,7 +123,9 @@ impl EventsView {
     pub fn keep_newest(&mut self, count: usize) {
         let older = self.events.len().saturating_sub(count);
         self.events.drain(..older);
-        self.left_out = self.left_out.saturating_add(u64::try_from(older).unwrap_or(u64::MAX));
+        self.left_out = self
+            .left_out
+            .saturating_add(u64::try_from(older).unwrap_or(u64::MAX));
     }
 }
 

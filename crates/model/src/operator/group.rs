@@ -1,4 +1,5 @@
-//! Consumer groups: how far each one is behind, and why. All times are in milliseconds since 1970 UTC.
+//! Consumer groups: how far each one is behind, and why. All times are in milliseconds since 1970
+//! UTC.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,13 +29,15 @@ pub struct GroupsView {
     pub query: GroupQuery,
     /// The worst comes first. A long list is cut.
     pub groups: Vec<GroupView>,
-    /// The number of selected groups, of those that do not keep up, and of those about which this is not known.
+    /// The number of selected groups, of those that do not keep up, and of those about which this
+    /// is not known.
     pub count: usize,
     pub in_trouble: usize,
     pub not_known: usize,
     /// The number of groups that Kafka lists, but that Tanist may not describe.
     pub denied: usize,
-    /// Whether Kafka is known to have no authorizer. Otherwise, it may hide groups from Tanist's user.
+    /// Whether Kafka is known to have no authorizer. Otherwise, it may hide groups from Tanist's
+    /// user.
     pub shows_all: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
     /// Brokers that did not answer. They may know more groups.
@@ -71,7 +74,8 @@ pub struct GroupView {
     /// `None` if Tanist cannot read the members, as in groups with the protocol of KIP-1071.
     pub member_count: Option<usize>,
     pub partition_count: usize,
-    /// The worst come first. Both lists are empty unless the query names this group, and long ones are cut.
+    /// The worst come first. Both lists are empty unless the query names this group, and long ones
+    /// are cut.
     pub members: Vec<MemberView>,
     pub partitions: Vec<GroupPartition>,
 }
@@ -85,7 +89,8 @@ pub enum Standing {
     KeepsUp,
 }
 
-/// The commits of a group in one topic have moved over records without reading them, or have moved back.
+/// The commits of a group in one topic have moved over records without reading them, or have moved
+/// back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommitJump {
     pub kind: JumpKind,
@@ -94,7 +99,9 @@ pub struct CommitJump {
     pub at_wall_ms: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum JumpKind {
     /// Kafka had deleted the records before the group came to them.
@@ -139,7 +146,8 @@ pub struct GroupPartition {
     pub end: Option<Offset>,
     /// The name of the member that reads it.
     pub member: Option<String>,
-    /// `false` if the group has left the topic. The partition then does not count for the lag of the group.
+    /// `false` if the group has left the topic. The partition then does not count for the lag of
+    /// the group.
     pub is_subscribed: bool,
     pub progress: Progress,
 }
@@ -149,7 +157,8 @@ pub struct GroupPartition {
 pub struct Progress {
     /// The number of unread records, and the age of the oldest one.
     pub lag: Lag,
-    /// Whether the real lag may be larger. Unless the lag is already too large, it is then not known.
+    /// Whether the real lag may be larger. Unless the lag is already too large, it is then not
+    /// known.
     pub is_lower_bound: bool,
     /// Whether the lag is more than the time between two commits explains.
     pub is_behind: bool,
@@ -183,7 +192,8 @@ pub struct Diagnosis {
     pub records_in_topic: u64,
     pub member: Option<Member>,
     pub rates: Option<Rates>,
-    /// The mean response time of the partition's leader or of the group's coordinator, whichever is slower.
+    /// The mean response time of the partition's leader or of the group's coordinator, whichever is
+    /// slower.
     #[serde(with = "OptionalMillis", rename = "kafka_answers_in_ms")]
     pub kafka_answers_in: Option<Duration>,
 }
@@ -244,11 +254,13 @@ pub enum MissingEvidence {
     NoCommit,
     /// The commit lies after the end of the log, for example because the topic was created again.
     CommitAfterEnd,
-    /// Records wait and no member reads them. Its consumers may be restarting, or may assign partitions themselves.
+    /// Records wait and no member reads them. Its consumers may be restarting, or may assign
+    /// partitions themselves.
     NoMemberNow,
     /// No member reads the topic, but the group may have left it on purpose.
     MayHaveLeftTopic,
-    /// The remaining offsets may be markers or aborted records of transactions, which some consumers never commit.
+    /// The remaining offsets may be markers or aborted records of transactions, which some
+    /// consumers never commit.
     MayBeTransactions,
     /// Tanist cannot rule out Kafka, or its own network.
     KafkaUnclear,
@@ -284,7 +296,10 @@ impl GroupView {
 impl Progress {
     /// Returns the progress of something about which nothing is known.
     pub fn unknown() -> Self {
-        Self { is_lower_bound: true, ..Self::default() }
+        Self {
+            is_lower_bound: true,
+            ..Self::default()
+        }
     }
 
     /// Returns whether the lag is known well enough to say whether it is too large.
@@ -296,13 +311,20 @@ impl Progress {
     pub fn sum(parts: impl IntoIterator<Item = Self>) -> Self {
         let add = |all: Self, part: Self| {
             let behind = [all, part].into_iter().filter(|one| one.is_behind);
-            let rates = all.rates.into_iter().chain(part.rates).reduce(|all, part| Rates {
-                read_per_min: all.read_per_min.saturating_add(part.read_per_min),
-                written_per_min: all.written_per_min.saturating_add(part.written_per_min),
-            });
+            let rates = all
+                .rates
+                .into_iter()
+                .chain(part.rates)
+                .reduce(|all, part| Rates {
+                    read_per_min: all.read_per_min.saturating_add(part.read_per_min),
+                    written_per_min: all.written_per_min.saturating_add(part.written_per_min),
+                });
             let records = all.lag.records.saturating_add(part.lag.records);
             Self {
-                lag: Lag { time: all.lag.time.max(part.lag.time), records },
+                lag: Lag {
+                    time: all.lag.time.max(part.lag.time),
+                    records,
+                },
                 is_lower_bound: all.is_lower_bound || part.is_lower_bound,
                 is_behind: all.is_behind || part.is_behind,
                 // `None` is earlier than any time.
@@ -317,8 +339,14 @@ impl Progress {
 impl Rates {
     /// Ignores differences below a tenth, because consumers commit only every few seconds.
     pub fn pace(self) -> Pace {
-        let Self { read_per_min: read, written_per_min: written } = self;
-        match (read.abs_diff(written) <= read.max(written) / 10, read < written) {
+        let Self {
+            read_per_min: read,
+            written_per_min: written,
+        } = self;
+        match (
+            read.abs_diff(written) <= read.max(written) / 10,
+            read < written,
+        ) {
             (true, _) => Pace::Same,
             (false, true) => Pace::Slower,
             (false, false) => Pace::Faster,

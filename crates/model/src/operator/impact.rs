@@ -24,12 +24,15 @@ pub struct Impact {
     /// The leaders of the partitions. Empty if the followers do not copy from any leader.
     pub leaders: BTreeSet<BrokerId>,
     pub topics: TopicCounts,
-    /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before the node started.
+    /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before
+    /// the node started.
     pub since_wall_ms: Option<u64>,
 }
 
 /// How well a partition serves its clients. The worst state comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Availability {
     /// Clients can neither write nor read.
@@ -60,7 +63,9 @@ pub struct PartitionsAtRisk {
 }
 
 /// Why brokers do not serve clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerTrouble {
     #[default]

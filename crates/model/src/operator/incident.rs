@@ -1,4 +1,5 @@
-//! Incidents in short: what failed, what Tanist did, and how long clients waited. All of it comes from the records.
+//! Incidents in short: what failed, what Tanist did, and how long clients waited. All of it comes
+//! from the records.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,8 @@ use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
 use crate::plan::{Origin, Plan};
 use crate::record::{
-    Body, DecidedAction, Decision, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record, Resolution,
+    Body, DecidedAction, Decision, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record,
+    Resolution,
 };
 use crate::time::{Millis, OptionalMillis, millis};
 
@@ -42,7 +44,8 @@ pub struct IncidentsView {
 pub struct PageReport {
     /// The title that the page had for the longest time.
     pub title: String,
-    /// When the problem began, when Tanist sent the page, and when the problem was over, in milliseconds since 1970 UTC.
+    /// When the problem began, when Tanist sent the page, and when the problem was over, in
+    /// milliseconds since 1970 UTC.
     pub began_wall_ms: u64,
     pub sent_wall_ms: u64,
     pub ended_wall_ms: Option<u64>,
@@ -56,15 +59,26 @@ impl PageReport {
         for record in records {
             match &record.body {
                 Body::Alert { alert } if alert.level == AlertLevel::Page => {
-                    open.entry(&alert.key).or_default().push((record.wall_ms, alert));
+                    open.entry(&alert.key)
+                        .or_default()
+                        .push((record.wall_ms, alert));
                 }
-                Body::Alert { alert: Notification { key, .. } } | Body::AlertEnded { key } => {
-                    pages.extend(open.remove(key).and_then(|versions| Self::of(&versions, Some(record.wall_ms))));
+                Body::Alert {
+                    alert: Notification { key, .. },
+                }
+                | Body::AlertEnded { key } => {
+                    pages.extend(
+                        open.remove(key)
+                            .and_then(|versions| Self::of(&versions, Some(record.wall_ms))),
+                    );
                 }
                 _ => {}
             }
         }
-        pages.extend(open.values().filter_map(|versions| Self::of(versions, None)));
+        pages.extend(
+            open.values()
+                .filter_map(|versions| Self::of(versions, None)),
+        );
         pages.sort_by_key(|page| Reverse(page.sent_wall_ms));
         pages
     }
@@ -72,10 +86,22 @@ impl PageReport {
     /// Sums up the versions of one page, each with the time when it was sent.
     fn of(versions: &[(u64, &Notification)], ended_wall_ms: Option<u64>) -> Option<Self> {
         let (sent_wall_ms, first) = *versions.first()?;
-        let ends = versions.iter().skip(1).map(|(next, _)| *next).chain([ended_wall_ms.unwrap_or(u64::MAX)]);
-        let ((_, longest), _) = versions.iter().zip(ends).max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
+        let ends = versions
+            .iter()
+            .skip(1)
+            .map(|(next, _)| *next)
+            .chain([ended_wall_ms.unwrap_or(u64::MAX)]);
+        let ((_, longest), _) = versions
+            .iter()
+            .zip(ends)
+            .max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
         let began_wall_ms = first.since_wall_ms.min(sent_wall_ms);
-        Some(Self { title: longest.title.clone(), began_wall_ms, sent_wall_ms, ended_wall_ms })
+        Some(Self {
+            title: longest.title.clone(),
+            began_wall_ms,
+            sent_wall_ms,
+            ended_wall_ms,
+        })
     }
 }
 
@@ -95,7 +121,8 @@ pub struct IncidentReport {
     pub response: IncidentResponse,
     /// How long clients wait if Kafka is left alone. `None` if they did not notice the failure.
     pub kafka_alone: Option<Outage>,
-    /// How long they would have waited in mode `auto`, if Tanist had a plan but did not carry it out.
+    /// How long they would have waited in mode `auto`, if Tanist had a plan but did not carry it
+    /// out.
     #[serde(with = "OptionalMillis", rename = "in_mode_auto_ms")]
     pub in_mode_auto: Option<Duration>,
 }
@@ -127,20 +154,29 @@ pub enum IncidentResponse {
     Unfinished,
 }
 
-/// Returns the records of each failure of an incident, oldest first. A broker can fail again before its incident ends.
-pub fn failures_in<'a, 'b>(records: &'a [&'b Record]) -> impl DoubleEndedIterator<Item = &'a [&'b Record]> {
+/// Returns the records of each failure of an incident, oldest first. A broker can fail again before
+/// its incident ends.
+pub fn failures_in<'a, 'b>(
+    records: &'a [&'b Record],
+) -> impl DoubleEndedIterator<Item = &'a [&'b Record]> {
     records.chunk_by(|_, next| !matches!(next.body, Body::FailedAgain(_)))
 }
 
 impl IncidentReport {
-    /// Sums up each failure of an incident, newest first. `records` are those of the incident, oldest first.
+    /// Sums up each failure of an incident, newest first. `records` are those of the incident,
+    /// oldest first.
     pub fn each_failure(records: &[&Record], session_timeout: Duration) -> Vec<Self> {
         let mut next: Option<u64> = None;
         let mut reports = Vec::new();
         for failure in failures_in(records).rev() {
-            let Some(mut report) = Self::from_records(failure, session_timeout) else { continue };
+            let Some(mut report) = Self::from_records(failure, session_timeout) else {
+                continue;
+            };
             // The broker had recovered before it failed again.
-            let recovered = next.map(|wall_ms| IncidentEnd { wall_ms, resolution: Resolution::Recovered });
+            let recovered = next.map(|wall_ms| IncidentEnd {
+                wall_ms,
+                resolution: Resolution::Recovered,
+            });
             report.end = report.end.or(recovered);
             next = Some(report.began_wall_ms);
             reports.push(report);
@@ -148,92 +184,147 @@ impl IncidentReport {
         reports
     }
 
-    /// Sums up the records of one failure, oldest first. Returns `None` if they do not begin with a failure.
+    /// Sums up the records of one failure, oldest first. Returns `None` if they do not begin with a
+    /// failure.
     ///
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
     pub fn from_records(records: &[&Record], session_timeout: Duration) -> Option<Self> {
         let first = records.first()?;
-        let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else { return None };
+        let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else {
+            return None;
+        };
         let bodies = || records.iter().map(|record| &record.body);
-        let failure =
-            bodies().rev().filter_map(finding_of).find(|finding| finding.kind.needs_failover()).unwrap_or(opened);
+        let failure = bodies()
+            .rev()
+            .filter_map(finding_of)
+            .find(|finding| finding.kind.needs_failover())
+            .unwrap_or(opened);
         let end = records.iter().rev().find_map(|record| match record.body {
-            Body::IncidentClosed { resolution } => Some(IncidentEnd { wall_ms: record.wall_ms, resolution }),
+            Body::IncidentClosed { resolution } => Some(IncidentEnd {
+                wall_ms: record.wall_ms,
+                resolution,
+            }),
             _ => None,
         });
         let decisions: Vec<&Decision> = bodies().filter_map(decision_of).collect();
-        let replicas = decisions.iter().filter_map(|decision| decision.plan.as_ref()).map(|plan| {
-            let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-            moves.map(|moved| moved.partitions.len()).sum::<usize>()
-        });
+        let replicas = decisions
+            .iter()
+            .filter_map(|decision| decision.plan.as_ref())
+            .map(|plan| {
+                let moves = plan.steps.iter().flat_map(|step| step.action.moves());
+                moves.map(|moved| moved.partitions.len()).sum::<usize>()
+            });
         let led = u64::from(opened.leaders_to_replace());
-        let partitions = replicas.max().and_then(|count| u64::try_from(count).ok()).unwrap_or_default().max(led);
+        let partitions = replicas
+            .max()
+            .and_then(|count| u64::try_from(count).ok())
+            .unwrap_or_default()
+            .max(led);
         let affects_clients = 0 < opened.leaders_to_replace();
         let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
         let mut response = response(until_kafka_helped(records));
-        // If a disk hangs, writes stop when the broker begins to lag. It answers until all its threads wait for the disk.
-        let disk_hung = opened.kind == FindingKind::MetadataLagging && failure.kind == FindingKind::BrokerUnresponsive;
+        // If a disk hangs, writes stop when the broker begins to lag. It answers until all its
+        // threads wait for the disk.
+        let disk_hung = opened.kind == FindingKind::MetadataLagging
+            && failure.kind == FindingKind::BrokerUnresponsive;
         let has_worked = |record: &&&Record| matches!(&record.body, Body::Outcome(outcome) if outcome.has_worked());
         if let IncidentResponse::MovedLeadership { after, .. } = &mut response
             && let Some(moved) = records.iter().find(has_worked)
             && disk_hung
         {
-            *after = Some(Duration::from_millis(moved.wall_ms.saturating_sub(began_wall_ms))).max(*after);
+            *after = Some(Duration::from_millis(
+                moved.wall_ms.saturating_sub(began_wall_ms),
+            ))
+            .max(*after);
         }
-        let plan = failover_plans(records.iter().copied()).last().map(|(decision, _)| *decision);
-        let has_only_planned = matches!(response, IncidentResponse::WouldHaveActed | IncidentResponse::AwaitedApproval);
+        let plan = failover_plans(records.iter().copied())
+            .last()
+            .map(|(decision, _)| *decision);
+        let has_only_planned = matches!(
+            response,
+            IncidentResponse::WouldHaveActed | IncidentResponse::AwaitedApproval
+        );
         // If a partition has no other copy, neither Tanist nor Kafka can give it a new leader.
         let has_only_copy = decisions.iter().any(|decision| {
             let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
-            let no_replica = |why: &Inaction| matches!(why, Inaction::NoPlan(NoPlan::NoEligibleReplica(_)));
+            let no_replica =
+                |why: &Inaction| matches!(why, Inaction::NoPlan(NoPlan::NoEligibleReplica(_)));
             choices.any(|choice| choice.chosen.is_none())
                 || matches!(&decision.verdict, DecidedAction::DoNothing(why) if no_replica(why))
         });
-        // The first decision that the broker leads nothing any more. If Tanist has not moved the leadership, Kafka did.
+        // The first decision that the broker leads nothing any more. If Tanist has not moved the
+        // leadership, Kafka did.
         let kafka_time = || {
-            let noticed = records.iter().find(|record| shows_leaders_replaced(record))?;
-            Some(Duration::from_millis(noticed.wall_ms.saturating_sub(began_wall_ms)))
+            let noticed = records
+                .iter()
+                .find(|record| shows_leaders_replaced(record))?;
+            Some(Duration::from_millis(
+                noticed.wall_ms.saturating_sub(began_wall_ms),
+            ))
         };
-        let kafka_alone = |failure: BrokerFailure| match failure.outage_without_tanist(partitions, session_timeout) {
+        let kafka_alone = |failure: BrokerFailure| match failure
+            .outage_without_tanist(partitions, session_timeout)
+        {
             Outage::About(_) if has_only_copy => Outage::UntilRepaired,
-            about @ Outage::About(_) if !matches!(response, IncidentResponse::MovedLeadership { .. }) => {
+            about @ Outage::About(_)
+                if !matches!(response, IncidentResponse::MovedLeadership { .. }) =>
+            {
                 kafka_time().map_or(about, Outage::Measured)
             }
             other => other,
         };
-        let cause =
-            if disk_hung { Some(BrokerFailure::DiskStalled) } else { BrokerFailure::from_finding(failure.kind) };
-        let kafka_alone = if affects_clients { cause.map(kafka_alone) } else { None };
+        let cause = if disk_hung {
+            Some(BrokerFailure::DiskStalled)
+        } else {
+            BrokerFailure::from_finding(failure.kind)
+        };
+        let kafka_alone = if affects_clients {
+            cause.map(kafka_alone)
+        } else {
+            None
+        };
         Some(Self {
             id: first.incident?,
             broker: opened.broker,
             kind: failure.kind,
             began_wall_ms,
             end,
-            returned_wall_ms: records.iter().find(|record| shows_return(record)).map(|record| record.wall_ms),
+            returned_wall_ms: records
+                .iter()
+                .find(|record| shows_return(record))
+                .map(|record| record.wall_ms),
             partitions_led: opened.leaders_to_replace(),
             response,
             in_mode_auto: plan
                 .filter(|_| has_only_planned && affects_clients)
-                .map(|plan| silence_before(plan).saturating_add(BrokerFailure::crash_with_tanist(partitions))),
+                .map(|plan| {
+                    silence_before(plan)
+                        .saturating_add(BrokerFailure::crash_with_tanist(partitions))
+                }),
             kafka_alone,
         })
     }
 
-    /// Returns how long the partitions of the broker had no working leader. Returns `None` if they had one, or if the
-    /// time is unknown.
+    /// Returns how long the partitions of the broker had no working leader. Returns `None` if they
+    /// had one, or if the time is unknown.
     pub fn outage(&self, now_wall_ms: u64) -> Option<Duration> {
         match &self.response {
-            IncidentResponse::MovedLeadership { after: Some(after), .. } if 0 < self.partitions_led => Some(*after),
+            IncidentResponse::MovedLeadership {
+                after: Some(after), ..
+            } if 0 < self.partitions_led => Some(*after),
             IncidentResponse::MovedLeadership { .. } => None,
             _ => self.outage_without_tanist(now_wall_ms),
         }
     }
 
-    /// Returns how long it would have been with Kafka alone. If Kafka cannot replace the broker, this lasts until it returns.
+    /// Returns how long it would have been with Kafka alone. If Kafka cannot replace the broker,
+    /// this lasts until it returns.
     pub fn outage_without_tanist(&self, now_wall_ms: u64) -> Option<Duration> {
         Some(self.kafka_alone?.time().unwrap_or_else(|| {
-            let end = self.returned_wall_ms.or(self.end.map(|end| end.wall_ms)).unwrap_or(now_wall_ms);
+            let end = self
+                .returned_wall_ms
+                .or(self.end.map(|end| end.wall_ms))
+                .unwrap_or(now_wall_ms);
             Duration::from_millis(end.saturating_sub(self.began_wall_ms))
         }))
     }
@@ -249,33 +340,56 @@ pub fn failover_plans<'a>(
             _ => None,
         })
     };
-    let is_failover = |plan: &Plan| matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none();
-    let decisions = records.clone().filter_map(|record| decision_of(&record.body));
+    let is_failover = |plan: &Plan| {
+        matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
+    };
+    let decisions = records
+        .clone()
+        .filter_map(|record| decision_of(&record.body));
     decisions
         .filter(|decision| decision.plan.as_ref().is_some_and(is_failover))
         .map(|decision| (decision, outcome_of(decision)))
         .collect()
 }
 
-/// Returns how long the partitions of a broker had no working leader: from its last answer until another broker confirmed
-/// the new leaders.
+/// Returns how long the partitions of a broker had no working leader: from its last answer until
+/// another broker confirmed the new leaders.
 fn failover_time(decision: &Decision, outcome: &Outcome) -> Option<Duration> {
     Some(silence_before(decision).saturating_add(outcome.verified_after()?))
 }
 
-/// Returns how long a broker had been silent when a node first suspected it. Refused connections are noticed at once.
+/// Returns how long a broker had been silent when a node first suspected it. Refused connections
+/// are noticed at once.
 pub fn silence_before(decision: &Decision) -> Duration {
-    let Some(finding) = &decision.finding else { return Duration::ZERO };
-    if finding.votes.values().any(|vote| vote.reachability == Some(Reachability::Refused)) {
+    let Some(finding) = &decision.finding else {
+        return Duration::ZERO;
+    };
+    if finding
+        .votes
+        .values()
+        .any(|vote| vote.reachability == Some(Reachability::Refused))
+    {
         return Duration::ZERO;
     }
-    let has_lost_it = |node: &NodeId| finding.votes.get(node).is_some_and(|vote| vote.ballot == Ballot::Unreachable);
-    let reports = decision.snapshot.reports.iter().filter(|(node, _)| has_lost_it(node));
+    let has_lost_it = |node: &NodeId| {
+        finding
+            .votes
+            .get(node)
+            .is_some_and(|vote| vote.ballot == Ballot::Unreachable)
+    };
+    let reports = decision
+        .snapshot
+        .reports
+        .iter()
+        .filter(|(node, _)| has_lost_it(node));
     let silences = reports.filter_map(|(_, received)| {
         let silent_for = received.report.brokers.get(&finding.broker)?.silent_for?;
         Some(silent_for.saturating_add(received.age))
     });
-    silences.min().unwrap_or_default().saturating_sub(finding.unreachable_for)
+    silences
+        .min()
+        .unwrap_or_default()
+        .saturating_sub(finding.unreachable_for)
 }
 
 /// Returns the topics of which the broker led partitions, as far as a plan names them.
@@ -283,20 +397,34 @@ pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
     let mut topics = BTreeSet::new();
     for (decision, _) in failover_plans(entries.iter().map(|entry| &entry.record)) {
         let choices = decision.plan.iter().flat_map(|plan| &plan.choices);
-        let ids = choices.flat_map(|choice| choice.partitions.iter()).map(|partition| partition.topic);
+        let ids = choices
+            .flat_map(|choice| choice.partitions.iter())
+            .map(|partition| partition.topic);
         let known = &decision.snapshot.topology.topics;
-        topics.extend(ids.filter_map(|id| known.get(&id)).map(|topic| topic.name.clone()));
+        topics.extend(
+            ids.filter_map(|id| known.get(&id))
+                .map(|topic| topic.name.clone()),
+        );
     }
     topics
 }
 
-/// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done it before. What Tanist
-/// does later, for example after a pause, no longer helps clients.
+/// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done
+/// it before. What Tanist does later, for example after a pause, no longer helps clients.
 fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
-    let helped = records.iter().position(|record| shows_leaders_replaced(record));
-    let before = helped.and_then(|last| records.get(..=last)).unwrap_or(records);
-    let has_worked = |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
-    if joint_failover(before).is_some() || failover_plans(before.iter().copied()).iter().any(has_worked) {
+    let helped = records
+        .iter()
+        .position(|record| shows_leaders_replaced(record));
+    let before = helped
+        .and_then(|last| records.get(..=last))
+        .unwrap_or(records);
+    let has_worked =
+        |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
+    if joint_failover(before).is_some()
+        || failover_plans(before.iter().copied())
+            .iter()
+            .any(has_worked)
+    {
         records
     } else {
         before
@@ -311,43 +439,75 @@ fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
 }
 
 fn response(records: &[&Record]) -> IncidentResponse {
-    if let Some(JointFailover { after, new_leaders, .. }) = joint_failover(records) {
-        return IncidentResponse::MovedLeadership { after: *after, new_leaders: new_leaders.clone() };
+    if let Some(JointFailover {
+        after, new_leaders, ..
+    }) = joint_failover(records)
+    {
+        return IncidentResponse::MovedLeadership {
+            after: *after,
+            new_leaders: new_leaders.clone(),
+        };
     }
 
-    let decisions: Vec<&Decision> = records.iter().filter_map(|record| decision_of(&record.body)).collect();
+    let decisions: Vec<&Decision> = records
+        .iter()
+        .filter_map(|record| decision_of(&record.body))
+        .collect();
     let mut result = None;
     for (decision, outcome) in failover_plans(records.iter().copied()) {
         match (&decision.verdict, outcome) {
             (_, Some(outcome)) if outcome.has_worked() => {
                 let answered = decision.plan.as_ref().zip(decision.finding.as_ref());
-                let new_leaders =
-                    answered.map(|(plan, finding)| outcome.successors_of(finding.broker, plan)).unwrap_or_default();
-                return IncidentResponse::MovedLeadership { after: failover_time(decision, outcome), new_leaders };
+                let new_leaders = answered
+                    .map(|(plan, finding)| outcome.successors_of(finding.broker, plan))
+                    .unwrap_or_default();
+                return IncidentResponse::MovedLeadership {
+                    after: failover_time(decision, outcome),
+                    new_leaders,
+                };
             }
             (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
             (DecidedAction::WouldAct, None) => result = Some(IncidentResponse::WouldHaveActed),
-            (DecidedAction::AwaitApproval { .. }, None) => result = Some(IncidentResponse::AwaitedApproval),
+            (DecidedAction::AwaitApproval { .. }, None) => {
+                result = Some(IncidentResponse::AwaitedApproval)
+            }
             (DecidedAction::Act { .. } | DecidedAction::DoNothing(_), None) => {}
         }
     }
-    // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do. That does not explain why
-    // it did nothing before.
-    let was_held = |decision: &&&Decision| matches!(decision.verdict, DecidedAction::DoNothing(Inaction::Held(_)));
-    let about_failure =
-        |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.needs_failover());
-    let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.first());
+    // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do.
+    // That does not explain why it did nothing before.
+    let was_held = |decision: &&&Decision| {
+        matches!(
+            decision.verdict,
+            DecidedAction::DoNothing(Inaction::Held(_))
+        )
+    };
+    let about_failure = |decision: &&&Decision| {
+        decision
+            .finding
+            .as_ref()
+            .is_some_and(|finding| finding.kind.needs_failover())
+    };
+    let last = decisions
+        .iter()
+        .find(was_held)
+        .or(decisions.iter().rev().find(about_failure))
+        .or(decisions.first());
     let no_action = last.and_then(|decision| match &decision.verdict {
         DecidedAction::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,
     });
     let in_other_plan = records.iter().find_map(|record| match &record.body {
-        Body::InactionRepeated { why: why @ Inaction::InPlanFor(_), .. } => {
-            Some(IncidentResponse::NoAction(why.clone()))
-        }
+        Body::InactionRepeated {
+            why: why @ Inaction::InPlanFor(_),
+            ..
+        } => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,
     });
-    result.or(in_other_plan).or(no_action).unwrap_or(IncidentResponse::Unfinished)
+    result
+        .or(in_other_plan)
+        .or(no_action)
+        .unwrap_or(IncidentResponse::Unfinished)
 }
 
 /// Returns whether a record shows that the broker of its incident leads nothing any more.
@@ -361,21 +521,27 @@ fn shows_return(record: &Record) -> bool {
     let waits = |why: &Inaction| *why == Inaction::NoPlan(NoPlan::NotStableYet);
     match &record.body {
         Body::InactionRepeated { why, .. } => waits(why),
-        Body::Decided(decision) => matches!(&decision.verdict, DecidedAction::DoNothing(why) if waits(why)),
+        Body::Decided(decision) => {
+            matches!(&decision.verdict, DecidedAction::DoNothing(why) if waits(why))
+        }
         _ => false,
     }
 }
 
 fn decision_of(body: &Body) -> Option<&Decision> {
-    if let Body::Decided(decision) = body { Some(decision) } else { None }
+    if let Body::Decided(decision) = body {
+        Some(decision)
+    } else {
+        None
+    }
 }
 
 /// Returns the finding in a record that opens or changes an incident.
 pub fn finding_of(body: &Body) -> Option<&Finding> {
     match body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
-            Some(finding)
-        }
+        Body::IncidentOpened(finding)
+        | Body::FailedAgain(finding)
+        | Body::IncidentReclassified { to: finding, .. } => Some(finding),
         _ => None,
     }
 }

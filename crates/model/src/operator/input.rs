@@ -34,7 +34,12 @@ impl Reason {
 
     /// Returns the beginning of what a person has typed into the chat.
     pub fn from_sentence(sentence: &str) -> Option<Self> {
-        sentence.chars().take(REASON_CHARS_MAX).collect::<String>().parse().ok()
+        sentence
+            .chars()
+            .take(REASON_CHARS_MAX)
+            .collect::<String>()
+            .parse()
+            .ok()
     }
 
     pub fn text(&self) -> &str {
@@ -57,11 +62,16 @@ impl FromStr for DigestPrefix {
     type Err = IdError;
 
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let hex = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
+        let hex = text
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
         if hex && (6..=64).contains(&text.len()) {
             return Ok(Self(text.to_owned()));
         }
-        Err(IdError { text: text.to_owned(), wanted: "a plan digest: type its first 6 to 64 hex digits in lower case" })
+        Err(IdError {
+            text: text.to_owned(),
+            wanted: "a plan digest: type its first 6 to 64 hex digits in lower case",
+        })
     }
 }
 
@@ -70,7 +80,12 @@ impl FromStr for Reason {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let text = text.trim();
-        let bad = |wanted| Err(IdError { text: text.chars().take(40).collect(), wanted });
+        let bad = |wanted| {
+            Err(IdError {
+                text: text.chars().take(40).collect(),
+                wanted,
+            })
+        };
         if text.is_empty() {
             return bad("a reason: give one in a few words");
         }
@@ -88,12 +103,16 @@ impl FromStr for TopicName {
     type Err = IdError;
 
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let legal = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
+        let legal =
+            |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
         // Kafka's own rule.
         if (1..=249).contains(&text.len()) && text.chars().all(legal) {
             return Ok(Self(text.to_owned()));
         }
-        Err(IdError { text: text.chars().take(40).collect(), wanted: "the name of a topic" })
+        Err(IdError {
+            text: text.chars().take(40).collect(),
+            wanted: "the name of a topic",
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Parses the questions of `tanist why`.
 //!
-//! The parser ignores filler words. All other words must name a partition, a broker, an incident or a time.
+//! The parser ignores filler words. All other words must name a partition, a broker, an incident or
+//! a time.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,9 +17,9 @@ use crate::json::serde_as_text;
 const QUESTION_BYTES_MAX: usize = 512;
 
 /// Words that the parser ignores, so that people can type whole sentences.
-const FILLER: &str = "why who did does do was is were has have been the a an of for on over by at take took taken lead leads \
-                      led leader leading get got chosen become became become nothing happen happened act acted moved \
-                      move partition topic case incident about from to in";
+const FILLER: &str = "why who did does do was is were has have been the a an of for on over by at take took taken \
+     lead leads led leader leading get got chosen become became become nothing happen happened \
+     act acted moved move partition topic case incident about from to in";
 
 /// The parsed question. At least one of the optional fields is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -78,15 +79,20 @@ impl Moment {
 pub enum QuestionError {
     /// The question contains only filler words.
     #[error(
-        "{0:?} names nothing to look up: ask about a partition (orders-7), a broker (b2), an incident (inc-17) or a time (03:12)"
+        "{0:?} names nothing to look up: ask about a partition (orders-7), a broker (b2), an \
+         incident (inc-17) or a time (03:12)"
     )]
     NothingToLookUp(String),
     #[error(
-        "{0:?} is neither a partition (orders-7), a broker (b2), an incident (inc-17) nor a time (03:12, 2026-11-22T03:12)"
+        "{0:?} is neither a partition (orders-7), a broker (b2), an incident (inc-17) nor a time \
+         (03:12, 2026-11-22T03:12)"
     )]
     UnknownWord(String),
     /// The question names two things of the same kind.
-    #[error("{0:?} is one too many: ask about one partition, one broker, one incident and one time at most")]
+    #[error(
+        "{0:?} is one too many: ask about one partition, one broker, one incident and one time \
+         at most"
+    )]
     Duplicate(String),
     #[error("{0:?} is not a time such as 03:12, 2026-11-22T03:12 (UTC) or 5 min ago")]
     NoTime(String),
@@ -104,7 +110,9 @@ impl FromStr for WhyQuestion {
         let mut question = Self::default();
         let mut date: Option<Date> = None;
         let text = question.take_time_ago(text)?;
-        let mut words = text.split_whitespace().map(|word| word.trim_matches(['?', ',', '"', '\'']));
+        let mut words = text
+            .split_whitespace()
+            .map(|word| word.trim_matches(['?', ',', '"', '\'']));
         while let Some(word) = words.next() {
             let small = word.to_lowercase();
             match small.as_str() {
@@ -115,7 +123,8 @@ impl FromStr for WhyQuestion {
                     let id = words.next().unwrap_or_default();
                     set_once(&mut question.broker, id.to_lowercase().parse().ok(), id)?;
                 }
-                // With `partition` in front, `inc-17` is a partition of a topic that is called `inc`.
+                // With `partition` in front, `inc-17` is a partition of a topic that is called
+                // `inc`.
                 "partition" => {
                     let name = words.next().unwrap_or_default();
                     set_once(&mut question.partition, name.parse().ok(), name)?;
@@ -129,20 +138,29 @@ impl FromStr for WhyQuestion {
             || question.partition.is_some()
             || question.incident.is_some()
             || question.moment.is_some();
-        if asks { Ok(question) } else { Err(QuestionError::NothingToLookUp(text.to_owned())) }
+        if asks {
+            Ok(question)
+        } else {
+            Err(QuestionError::NothingToLookUp(text.to_owned()))
+        }
     }
 }
 
 impl WhyQuestion {
     /// Returns the broker if the question is about nothing else.
     pub fn only_broker(&self) -> Option<BrokerId> {
-        self.broker.filter(|_| self.partition.is_none() && self.moment.is_none() && self.incident.is_none())
+        self.broker.filter(|_| {
+            self.partition.is_none() && self.moment.is_none() && self.incident.is_none()
+        })
     }
 
     /// Reads and removes a time such as "5 min ago".
     fn take_time_ago(&mut self, text: &str) -> Result<String, QuestionError> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let Some(ago) = words.iter().position(|word| word.trim_matches(['?', ',']).eq_ignore_ascii_case("ago")) else {
+        let Some(ago) = words
+            .iter()
+            .position(|word| word.trim_matches(['?', ',']).eq_ignore_ascii_case("ago"))
+        else {
             return Ok(text.to_owned());
         };
         let parsed = (1..=2).rev().find_map(|length| {
@@ -152,7 +170,13 @@ impl WhyQuestion {
         });
         let (begin, span) = parsed.ok_or_else(|| QuestionError::NoTime(text.to_owned()))?;
         self.moment = Some(Moment::Ago(span));
-        Ok(words.iter().take(begin).chain(words.iter().skip(ago + 1)).copied().collect::<Vec<_>>().join(" "))
+        Ok(words
+            .iter()
+            .take(begin)
+            .chain(words.iter().skip(ago + 1))
+            .copied()
+            .collect::<Vec<_>>()
+            .join(" "))
     }
 
     /// Parses one word that is not a filler word.
@@ -164,13 +188,18 @@ impl WhyQuestion {
             return set_once(&mut self.broker, Some(BrokerId(id)), word);
         }
         // Incidents and changes share their numbers.
-        if let Some(digits) = small.strip_prefix("inc-").or_else(|| small.strip_prefix("chg-"))
+        if let Some(digits) = small
+            .strip_prefix("inc-")
+            .or_else(|| small.strip_prefix("chg-"))
             && let Ok(id) = digits.parse()
         {
             return set_once(&mut self.incident, Some(IncidentId(id)), word);
         }
         let bare = word.trim_end_matches(['Z', 'z']);
-        if let Some(moment) = time(bare).map(Moment::TimeOfDay).or_else(|| date_time(bare).map(Moment::DateTime)) {
+        if let Some(moment) = time(bare)
+            .map(Moment::TimeOfDay)
+            .or_else(|| date_time(bare).map(Moment::DateTime))
+        {
             return set_once(&mut self.moment, Some(moment), word);
         }
         if let Ok(found) = bare.parse::<Date>() {
@@ -183,7 +212,9 @@ impl WhyQuestion {
     fn add_date(&mut self, date: Option<Date>) -> Result<(), QuestionError> {
         let Some(date) = date else { return Ok(()) };
         self.moment = match self.moment {
-            Some(Moment::DateTime(_) | Moment::Ago(_)) => return Err(QuestionError::Duplicate(date.to_string())),
+            Some(Moment::DateTime(_) | Moment::Ago(_)) => {
+                return Err(QuestionError::Duplicate(date.to_string()));
+            }
             Some(Moment::TimeOfDay(time)) => Some(Moment::DateTime(date.to_datetime(time))),
             None => Some(Moment::DateTime(date.to_datetime(Time::midnight()))),
         };
@@ -202,7 +233,9 @@ fn set_once<T>(slot: &mut Option<T>, value: Option<T>, word: &str) -> Result<(),
 
 /// Parses `03:12` or `03:12:07`.
 fn time(word: &str) -> Option<Time> {
-    (word.contains(':') && !word.contains(['-', 'T', 't'])).then(|| word.parse().ok()).flatten()
+    (word.contains(':') && !word.contains(['-', 'T', 't']))
+        .then(|| word.parse().ok())
+        .flatten()
 }
 
 /// Parses `2026-11-22T03:12`, also with seconds.
@@ -216,10 +249,14 @@ impl FromStr for NamedPartition {
     fn from_str(text: &str) -> Result<Self, QuestionError> {
         let bad = || QuestionError::UnknownWord(text.to_owned());
         let (topic, number) = text.rsplit_once('-').ok_or_else(bad)?;
-        if topic.parse::<TopicName>().is_err() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
+        if topic.parse::<TopicName>().is_err() || !number.bytes().all(|byte| byte.is_ascii_digit())
+        {
             return Err(bad());
         }
-        Ok(Self { topic: topic.to_owned(), number: number.parse().map_err(|_| bad())? })
+        Ok(Self {
+            topic: topic.to_owned(),
+            number: number.parse().map_err(|_| bad())?,
+        })
     }
 }
 
@@ -238,7 +275,9 @@ impl FromStr for Moment {
             return Ok(Self::Ago(span));
         }
         let bare = text.trim_end_matches(['Z', 'z']).replace(' ', "T");
-        let moment = time(&bare).map(Self::TimeOfDay).or_else(|| date_time(&bare).map(Self::DateTime));
+        let moment = time(&bare)
+            .map(Self::TimeOfDay)
+            .or_else(|| date_time(&bare).map(Self::DateTime));
         moment.ok_or_else(|| QuestionError::NoTime(text.to_owned()))
     }
 }
@@ -287,9 +326,15 @@ mod tests {
     #[test]
     fn sentences_and_short_questions_give_the_same_result() {
         check("orders-7", "why partition orders-7");
-        check("why did broker 2 take orders-7?", "why b2 partition orders-7");
+        check(
+            "why did broker 2 take orders-7?",
+            "why b2 partition orders-7",
+        );
         check("not b3", "why not b3");
-        check("why not Broker 3 orders.eu-west-12", "why not b3 partition orders.eu-west-12");
+        check(
+            "why not Broker 3 orders.eu-west-12",
+            "why not b3 partition orders.eu-west-12",
+        );
         check("why did nothing happen at 03:12", "why 03:12:00");
         check("2026-11-22T03:12", "why 2026-11-22T03:12:00");
         check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");
@@ -299,7 +344,10 @@ mod tests {
         check("partition inc-17", "why partition inc-17");
         check("b2-0", "why partition b2-0");
         check("b2 details", "why b2 details");
-        check("who led orders-7 5 min ago?", "why partition orders-7 5m ago");
+        check(
+            "who led orders-7 5 min ago?",
+            "why partition orders-7 5m ago",
+        );
     }
 
     #[test]

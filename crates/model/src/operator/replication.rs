@@ -13,12 +13,15 @@ use crate::time::Millis;
 use crate::topology::BrokerState;
 
 /// A replica counts as lagging if it is this far behind its leader.
-// The log ends are read every 5 s, so a shorter lag cannot be told from the time between two readings.
+// The log ends are read every 5 s, so a shorter lag cannot be told from the time between two
+// readings.
 pub const LAGGING_AFTER: Duration = Duration::from_secs(5);
 
-/// How far a replica or a consumer group is behind a leader. Zero if it has all records that the leader is known to have had
-/// before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+/// How far a replica or a consumer group is behind a leader. Zero if it has all records that the
+/// leader is known to have had before.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Lag {
     /// How long ago the end of the leader's log was where the replica or the group is now.
     #[serde(with = "Millis", rename = "time_ms")]
@@ -46,13 +49,15 @@ pub struct BrokerReplicasView {
     pub replicas: u32,
     /// Replicas outside the ISR.
     pub replicas_out_of_sync: u32,
-    /// The lag of the replica that is farthest behind. `None` if the broker has not reported its log ends recently.
+    /// The lag of the replica that is farthest behind. `None` if the broker has not reported its
+    /// log ends recently.
     pub lag: Option<Lag>,
     /// The partition of that replica. `None` if no replica lags.
     pub slowest_partition: Option<String>,
     /// The size of all its replicas. `None` if its log directories were not read.
     pub log_bytes: Option<u64>,
-    /// What producers send to the partitions that it leads. `None` before its log directories were read twice.
+    /// What producers send to the partitions that it leads. `None` before its log directories were
+    /// read twice.
     pub bytes_in_per_s: Option<u64>,
     /// How full its fullest disk is. `None` if it does not say so.
     pub disk_percent: Option<u16>,
@@ -105,7 +110,9 @@ pub enum PartitionPage {
 }
 
 /// What can be wrong with a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionProblem {
     /// It has no leader that answers, so clients can neither read nor write it.
@@ -127,7 +134,8 @@ pub struct PartitionsView {
     pub metadata_age: Duration,
     /// The problem that the request asked for.
     pub problem: Option<PartitionProblem>,
-    /// All partitions of the requested topics, with or without this problem. Only the first page has these counts.
+    /// All partitions of the requested topics, with or without this problem. Only the first page
+    /// has these counts.
     pub counts: PartitionCounts,
     pub partitions: Vec<PartitionView>,
     /// The first topics that a search has found, with the number of their matching partitions.
@@ -157,7 +165,8 @@ pub struct PartitionView {
     pub leader: Option<BrokerId>,
     /// In the order of the replica list, so the first one is the preferred leader.
     pub replicas: Vec<ReplicaView>,
-    /// How many replicas must be in sync for acks=all writes. `None` if `min.insync.replicas` is unknown.
+    /// How many replicas must be in sync for acks=all writes. `None` if `min.insync.replicas` is
+    /// unknown.
     pub min_isr: Option<usize>,
     pub reassigning: bool,
     pub problems: Vec<PartitionProblem>,
@@ -200,7 +209,8 @@ impl PartitionCounts {
 impl PartitionProblem {
     /// Returns how bad the problems of a partition are. 0 is worst.
     pub fn rank(problems: &[Self]) -> u8 {
-        // A partition at min ISR with all replicas in sync is healthy, but has no copy to spare. So it comes last.
+        // A partition at min ISR with all replicas in sync is healthy, but has no copy to spare. So
+        // it comes last.
         let by_rank: [&[Self]; 6] = [
             &[Self::Offline],
             &[Self::UnderMinIsr],
@@ -210,14 +220,21 @@ impl PartitionProblem {
             &[Self::AtMinIsr],
         ];
         let has_all = |wanted: &&[Self]| wanted.iter().all(|problem| problems.contains(problem));
-        (0..).zip(by_rank).find(|(_, wanted)| has_all(wanted)).map_or(u8::MAX, |(rank, _)| rank)
+        (0..)
+            .zip(by_rank)
+            .find(|(_, wanted)| has_all(wanted))
+            .map_or(u8::MAX, |(rank, _)| rank)
     }
 }
 
 impl PartitionView {
     /// Returns the largest lag of its replicas, or zero.
     pub fn worst_lag(&self) -> Lag {
-        self.replicas.iter().filter_map(|replica| replica.lag).max().unwrap_or_default()
+        self.replicas
+            .iter()
+            .filter_map(|replica| replica.lag)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Sorts partitions as a list for people: the worst first.

@@ -23,8 +23,8 @@ pub struct RestartCheck {
     pub interruption: Interruption,
 }
 
-/// Whether a restart may interrupt partitions that need all their replicas. They have no copy to spare, so every restart
-/// of one of their brokers interrupts them.
+/// Whether a restart may interrupt partitions that need all their replicas. They have no copy to
+/// spare, so every restart of one of their brokers interrupts them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Interruption {
@@ -52,17 +52,22 @@ pub struct RestartCheckView {
 pub enum RestartObjection {
     /// These brokers are registered, but not the one in the question.
     UnknownBroker { known: BTreeSet<BrokerId> },
-    /// Tanist has not been able to read the cluster's metadata for this long. `None` if it never has.
+    /// Tanist has not been able to read the cluster's metadata for this long. `None` if it never
+    /// has.
     OldMetadata {
         #[serde(with = "OptionalMillis", rename = "age_ms")]
         age: Option<Duration>,
     },
     /// This other broker lags in the metadata log. That is the first sign of a disk that hangs.
     MayHang { broker: BrokerId },
-    /// This other broker is down. Whatever has stopped it, such as new settings, may stop the next one too.
+    /// This other broker is down. Whatever has stopped it, such as new settings, may stop the next
+    /// one too.
     OtherDown { broker: BrokerId },
     /// The incident of this other broker is open, although it answers.
-    OpenIncident { broker: BrokerId, incident: IncidentId },
+    OpenIncident {
+        broker: BrokerId,
+        incident: IncidentId,
+    },
     /// Tanist has no majority, so it may not know about incidents.
     NoMajority,
     /// Tanist does not know `min.insync.replicas` of these topics.
@@ -83,9 +88,15 @@ pub enum RestartObjection {
     /// Clients of these topics have just noticed a failure, and its cause is not clear yet.
     FreshFailure { topics: TopicCounts },
     /// The broker is also a controller, and the controllers would lose their majority.
-    ControllerMajority { not_following: BTreeSet<ControllerId> },
+    ControllerMajority {
+        not_following: BTreeSet<ControllerId>,
+    },
     /// Tanist is changing the cluster.
     PlanRunning { plan: PlanDigest },
-    /// Kafka copies replicas for a change. If a broker stops, copying can begin again from the start.
-    Copying { change: ChangeId, seconds_left: Option<u64> },
+    /// Kafka copies replicas for a change. If a broker stops, copying can begin again from the
+    /// start.
+    Copying {
+        change: ChangeId,
+        seconds_left: Option<u64>,
+    },
 }

@@ -28,8 +28,8 @@ pub struct RisksView {
     pub risks: Vec<Risk>,
     /// How many brokers are registered. A partition cannot have more replicas.
     pub brokers: usize,
-    /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and at most ten are
-    /// listed.
+    /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and
+    /// at most ten are listed.
     pub failures: Vec<FailureForecast>,
     /// How many more there are.
     pub more_failures: u32,
@@ -40,7 +40,8 @@ pub struct RisksView {
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
 }
 
-/// Something that makes the next failure worse, or that needs a person soon. The worst variants come first.
+/// Something that makes the next failure worse, or that needs a person soon. The worst variants
+/// come first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Risk {
@@ -86,7 +87,8 @@ pub enum Risk {
     OneReplica {
         topics: TopicCounts,
     },
-    /// `min.insync.replicas` equals the number of replicas, so any failure stops writes with `acks=all`.
+    /// `min.insync.replicas` equals the number of replicas, so any failure stops writes with
+    /// `acks=all`.
     NoSpareReplica {
         topics: TopicCounts,
         /// How many replicas each of these topics needs to survive a failure.
@@ -123,9 +125,11 @@ pub enum Risk {
     },
 }
 
-/// Kafka cannot create `__consumer_offsets`, because the topic needs more replicas than there are brokers. So no consumer group
-/// can start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+/// Kafka cannot create `__consumer_offsets`, because the topic needs more replicas than there are
+/// brokers. So no consumer group can start.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct NoOffsetsTopic {
     pub replicas: usize,
     pub brokers: usize,
@@ -135,15 +139,23 @@ impl NoOffsetsTopic {
     /// The setting of the brokers with the number of replicas.
     pub const SETTING: &str = "offsets.topic.replication.factor";
 
-    /// Returns the problem if a cluster with these topics, this value of the setting and this many brokers has it.
-    pub fn find<'a>(mut topics: impl Iterator<Item = &'a str>, setting: &str, brokers: usize) -> Option<Self> {
+    /// Returns the problem if a cluster with these topics, this value of the setting and this many
+    /// brokers has it.
+    pub fn find<'a>(
+        mut topics: impl Iterator<Item = &'a str>,
+        setting: &str,
+        brokers: usize,
+    ) -> Option<Self> {
         let replicas = setting.parse().ok()?;
-        (brokers < replicas && !topics.any(|name| name == OFFSETS_TOPIC)).then_some(Self { replicas, brokers })
+        (brokers < replicas && !topics.any(|name| name == OFFSETS_TOPIC))
+            .then_some(Self { replicas, brokers })
     }
 }
 
 /// How the leaders can be spread evenly.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum LeaderRemedy {
     ElectPreferredLeaders,
@@ -161,7 +173,8 @@ pub struct FailureForecast {
     pub under_min_isr: TopicCounts,
     /// These partitions refuse writes with `acks=all` after one more failure.
     pub at_min_isr: TopicCounts,
-    /// These partitions refuse writes because of the brokers, and accept them again when others lead.
+    /// These partitions refuse writes because of the brokers, and accept them again when others
+    /// lead.
     pub relieved: TopicCounts,
 }
 
@@ -174,8 +187,8 @@ pub enum FailureTarget {
 }
 
 impl Risk {
-    /// Returns whether a person has to look at it soon. The others are about settings, and `tanist advise` has a change for
-    /// them.
+    /// Returns whether a person has to look at it soon. The others are about settings, and
+    /// `tanist advise` has a change for them.
     pub fn is_urgent(&self) -> bool {
         match self {
             Self::NoOffsetsTopic(_)
@@ -231,15 +244,20 @@ impl FromStr for FailureTarget {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let text = text.trim();
         let small = text.to_lowercase();
-        let prefix = ["rack", "zone", "az"]
-            .into_iter()
-            .find(|word| small.strip_prefix(word).is_some_and(|rest| rest.starts_with([':', ' ', '-'])));
+        let prefix = ["rack", "zone", "az"].into_iter().find(|word| {
+            small
+                .strip_prefix(word)
+                .is_some_and(|rest| rest.starts_with([':', ' ', '-']))
+        });
         let rack = |name: &str| Ok(Self::Rack(Rack(name.trim().to_owned())));
         match prefix.and_then(|word| text.get(word.len() + 1..)) {
             Some(name) if !name.trim().is_empty() => rack(name),
             None if text.parse::<BrokerId>().is_ok() => text.parse().map(Self::Broker),
             None if !text.is_empty() && !text.contains(char::is_whitespace) => rack(text),
-            _ => Err(IdError { text: text.to_owned(), wanted: "a broker such as b1, or a rack such as rack:a" }),
+            _ => Err(IdError {
+                text: text.to_owned(),
+                wanted: "a broker such as b1, or a rack such as rack:a",
+            }),
         }
     }
 }

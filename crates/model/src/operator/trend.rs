@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::input::TopicName;
 use crate::ids::BrokerId;
 
-/// The time that one point stands for, in milliseconds. Tanist reads the sizes of the logs this often.
+/// The time that one point stands for, in milliseconds. Tanist reads the sizes of the logs this
+/// often.
 pub const STEP_MS: u64 = 30_000;
 
 /// How many points a trend has at most.
@@ -40,11 +41,13 @@ pub struct Trend {
     /// The name of the broker, topic or group.
     pub of: String,
     pub measure: Measure,
-    /// One for each 30 s, the newest first. `None` where the value is not known. The list ends with the oldest known value.
+    /// One for each 30 s, the newest first. `None` where the value is not known. The list ends with
+    /// the oldest known value.
     pub points: Vec<Option<u32>>,
 }
 
-/// What a trend shows, and in which unit. A point has the highest value of its 30 s, except for leaders, where it has the last.
+/// What a trend shows, and in which unit. A point has the highest value of its 30 s, except for
+/// leaders, where it has the last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {

@@ -24,7 +24,9 @@ pub struct HeadCopy {
     pub head: Option<(RecordIndex, Digest)>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum HeadSource {
     /// This node's redb: the last record that was synced to disk.
@@ -48,8 +50,8 @@ pub enum ChainFault {
     Unreadable {
         index: RecordIndex,
     },
-    /// The chain ends before a head that is stored elsewhere, and the missing records did not arrive within some
-    /// seconds.
+    /// The chain ends before a head that is stored elsewhere, and the missing records did not
+    /// arrive within some seconds.
     Truncated {
         last: RecordIndex,
         source: HeadSource,

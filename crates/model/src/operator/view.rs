@@ -13,7 +13,8 @@ use crate::demotion::Demotions;
 use crate::fast_failover::{FastFailover, KafkaRelease, OpenRequest};
 use crate::finding::FindingKind;
 use crate::ids::{
-    BrokerId, ClusterId, ControllerId, Digest, IdError, IncidentId, NodeId, Person, Rack, RecordIndex, Term, TopicId,
+    BrokerId, ClusterId, ControllerId, Digest, IdError, IncidentId, NodeId, Person, Rack,
+    RecordIndex, Term, TopicId,
 };
 use crate::maintenance::Maintenances;
 use crate::notification::Notification;
@@ -39,7 +40,12 @@ pub struct StatusView {
     pub impacts: Vec<Impact>,
     pub at_risk: PartitionsAtRisk,
     /// For how long clients have not noticed the last failure any more. `None` if this is no news.
-    #[serde(default, with = "OptionalMillis", rename = "works_again_for_ms", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        with = "OptionalMillis",
+        rename = "works_again_for_ms",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub works_again_for: Option<Duration>,
     /// `None` before the first record.
     pub cluster: Option<ClusterId>,
@@ -82,7 +88,9 @@ pub struct StatusView {
 }
 
 /// Whether the nodes can commit records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Quorum {
     /// At least two of the three nodes reach each other, as far as this node can tell.
@@ -91,7 +99,9 @@ pub enum Quorum {
     Lost,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// Tanist sends no changes and records what it would have sent.
@@ -99,7 +109,8 @@ pub enum Mode {
     Observe,
     /// Every plan waits for approval.
     Approve,
-    /// Reversible plans run at once, and costly ones if the settings allow it. All others wait for approval.
+    /// Reversible plans run at once, and costly ones if the settings allow it. All others wait for
+    /// approval.
     Auto,
 }
 
@@ -122,7 +133,9 @@ pub enum PauseView {
     },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct UnavailableProbe {
     pub error: ProbeError,
     pub probe: ProbeKind,
@@ -144,9 +157,11 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    /// Returns whether the node that answers has heard from this one lately. Nodes send messages many times a second.
+    /// Returns whether the node that answers has heard from this one lately. Nodes send messages
+    /// many times a second.
     pub fn is_heard(&self) -> bool {
-        self.heard_ago.is_some_and(|ago| ago < Duration::from_secs(2))
+        self.heard_ago
+            .is_some_and(|ago| ago < Duration::from_secs(2))
     }
 }
 
@@ -173,7 +188,8 @@ pub struct DetectionView {
     /// The usual time between two answers (moving average).
     #[serde(with = "Millis", rename = "response_gap_ms")]
     pub response_gap: Duration,
-    /// The longest pause of the last day after which the broker answered again. Zero if there was none.
+    /// The longest pause of the last day after which the broker answered again. Zero if there was
+    /// none.
     #[serde(with = "Millis", rename = "longest_pause_ms")]
     pub longest_pause: Duration,
     /// Silence after which the broker counts as unreachable.
@@ -200,11 +216,13 @@ pub struct IncidentView {
     pub state: Option<IncidentState>,
     /// Whether a plan has given the broker's leadership to other brokers.
     pub failed_over: bool,
-    /// When the broker leads its partitions again; none while it is unreachable or if it has none to get back.
+    /// When the broker leads its partitions again; none while it is unreachable or if it has none
+    /// to get back.
     pub failback: Option<FailbackView>,
     /// How many partitions have lost their replica on the broker.
     pub lost_replicas: usize,
-    /// Failovers that can still change Kafka. Failbacks and changes of their partitions wait for them.
+    /// Failovers that can still change Kafka. Failbacks and changes of their partitions wait for
+    /// them.
     pub open_requests: Vec<OpenRequest>,
 }
 
@@ -228,7 +246,8 @@ pub enum FailbackDelay {
     LostReplicas,
     /// The time began again, because the broker paused for seconds.
     AnsweredLate,
-    /// The broker has paused several times in the last minutes. The time does not count until that is over.
+    /// The broker has paused several times in the last minutes. The time does not count until that
+    /// is over.
     KeepsPausing,
     /// The broker is suspected. It first gets one partition as a trial.
     NeedsTrial,
@@ -312,7 +331,11 @@ impl StatusView {
 
     /// Returns the brokers that more nodes fail to reach than get an answer from.
     pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
-        self.brokers.iter().filter(|broker| broker.is_unreachable()).map(|broker| broker.id).collect()
+        self.brokers
+            .iter()
+            .filter(|broker| broker.is_unreachable())
+            .map(|broker| broker.id)
+            .collect()
     }
 
     /// Lets this much time pass for the open incidents.
@@ -329,36 +352,62 @@ impl StatusView {
 impl BrokerView {
     /// Returns whether more nodes reach the broker than not.
     pub fn is_reachable(&self) -> bool {
-        let reached = self.observed_by(|seen| matches!(seen, Reachability::Reachable | Reachability::Late));
+        let reached =
+            self.observed_by(|seen| matches!(seen, Reachability::Reachable | Reachability::Late));
         self.observed_by(Reachability::is_unreachable) < reached
     }
 
     /// Returns whether more nodes fail to reach the broker than get an answer.
     pub fn is_unreachable(&self) -> bool {
-        let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
+        let answers = |seen| {
+            matches!(
+                seen,
+                Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            )
+        };
         self.observed_by(answers) < self.observed_by(Reachability::is_unreachable)
     }
 
-    /// Returns whether more nodes get answers from the broker than not. It may have answered again only just now.
+    /// Returns whether more nodes get answers from the broker than not. It may have answered again
+    /// only just now.
     pub fn answers(&self) -> bool {
-        let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
+        let answers = |seen| {
+            matches!(
+                seen,
+                Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            )
+        };
         self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
     }
 
     /// Returns whether more nodes see the broker lag in the metadata log than not.
     pub fn is_lagging(&self) -> bool {
-        let lagging = self.observations.values().filter(|seen| seen.metadata_lag.is_lagging()).count();
+        let lagging = self
+            .observations
+            .values()
+            .filter(|seen| seen.metadata_lag.is_lagging())
+            .count();
         self.observations.len() < 2 * lagging
     }
 
-    /// Returns how long a node has not reached the broker. If several nodes cannot, the longest time counts.
+    /// Returns how long a node has not reached the broker. If several nodes cannot, the longest
+    /// time counts.
     pub fn unreachable_for(&self) -> Duration {
-        let silent = self.observations.values().filter(|seen| seen.reachability.is_unreachable());
-        silent.map(|seen| seen.unchanged_for).max().unwrap_or_default()
+        let silent = self
+            .observations
+            .values()
+            .filter(|seen| seen.reachability.is_unreachable());
+        silent
+            .map(|seen| seen.unchanged_for)
+            .max()
+            .unwrap_or_default()
     }
 
     fn observed_by(&self, wanted: impl Fn(Reachability) -> bool) -> usize {
-        self.observations.values().filter(|seen| wanted(seen.reachability)).count()
+        self.observations
+            .values()
+            .filter(|seen| wanted(seen.reachability))
+            .count()
     }
 }
 
@@ -385,7 +434,10 @@ impl FromStr for Mode {
         [Self::Observe, Self::Approve, Self::Auto]
             .into_iter()
             .find(|mode| mode.name() == text)
-            .ok_or_else(|| IdError { text: text.to_owned(), wanted: "one of \"observe\", \"approve\", \"auto\"" })
+            .ok_or_else(|| IdError {
+                text: text.to_owned(),
+                wanted: "one of \"observe\", \"approve\", \"auto\"",
+            })
     }
 }
 
@@ -393,9 +445,9 @@ impl PlanView {
     /// Returns the broker that the plan is about, if there is exactly one.
     pub fn broker(&self) -> Option<BrokerId> {
         match &self.plan.origin {
-            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } | Origin::Isolation { broker, .. } => {
-                Some(*broker)
-            }
+            Origin::Finding { broker, .. }
+            | Origin::Failback { broker, .. }
+            | Origin::Isolation { broker, .. } => Some(*broker),
             Origin::Undo { .. } | Origin::Change { .. } => None,
         }
     }

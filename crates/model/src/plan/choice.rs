@@ -1,4 +1,5 @@
-//! The candidates for the leadership of a partition, with their scores or the reason why they are not eligible.
+//! The candidates for the leadership of a partition, with their scores or the reason why they are
+//! not eligible.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,8 @@ pub struct LeaderChoice {
     pub partitions: PartitionSet,
     /// `None` if no replica is eligible.
     pub chosen: Option<BrokerId>,
-    /// The broker that Kafka would elect: the first in-sync replica in the list that is not on the failed broker.
+    /// The broker that Kafka would elect: the first in-sync replica in the list that is not on the
+    /// failed broker.
     pub kafka_choice: Option<BrokerId>,
     pub candidates: Vec<Candidate>,
 }
@@ -32,7 +34,9 @@ pub enum CandidateResult {
 }
 
 /// The parts of a candidate's score. Lower is better. 1000 permille is the worst value of a part.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Score {
     pub promotion: Promotion,
     pub shares_failed_rack: FailedRack,
@@ -51,7 +55,8 @@ pub struct Score {
     /// Incoming bytes of the broker's leaders above an even share. 0 if unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bytes_in_permille: u32,
-    /// Leaders of internal topics on the broker above an even share. 0 if the partition is not internal.
+    /// Leaders of internal topics on the broker above an even share. 0 if the partition is not
+    /// internal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub internal_partitions_permille: u32,
     /// How long the broker has been silent, relative to its timeout.
@@ -65,18 +70,26 @@ pub struct Score {
 impl Score {
     /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
     ///
-    /// Among suspected brokers, it is the one that Kafka would elect. Nothing shows which of them works, so any other choice
-    /// could be worse than Kafka alone.
+    /// Among suspected brokers, it is the one that Kafka would elect. Nothing shows which of them
+    /// works, so any other choice could be worse than Kafka alone.
     pub fn key(&self, broker: BrokerId) -> (Promotion, FailedRack, u32, u16, BrokerId) {
         if self.promotion == Promotion::LastResort {
             return (self.promotion, FailedRack::No, 0, self.position, broker);
         }
-        (self.promotion, self.shares_failed_rack, self.weighted_permille, self.position, broker)
+        (
+            self.promotion,
+            self.shares_failed_rack,
+            self.weighted_permille,
+            self.position,
+            broker,
+        )
     }
 }
 
 /// How much a broker is wanted as a leader, according to the settings and recent failures.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Promotion {
     Prefer,
@@ -87,14 +100,18 @@ pub enum Promotion {
     LastResort,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum FailedRack {
     No,
     Yes,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Ineligible {
     FailedBroker,
@@ -103,8 +120,8 @@ pub enum Ineligible {
     LogEndUnknown,
     /// No majority of the nodes can reach the broker.
     Unreachable,
-    /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut off from the
-    /// controllers.
+    /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut
+    /// off from the controllers.
     MetadataLagging,
     /// The broker answers, but a majority of the nodes sees that it does not do its work.
     GrayFailure,

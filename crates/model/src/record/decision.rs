@@ -73,9 +73,15 @@ impl Inaction {
     pub fn same_kind(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Held(left), Self::Held(right)) => {
-                left.len() == right.len() && left.iter().zip(right).all(|(this, that)| this.name() == that.name())
+                left.len() == right.len()
+                    && left
+                        .iter()
+                        .zip(right)
+                        .all(|(this, that)| this.name() == that.name())
             }
-            (Self::NoPlan(this), Self::NoPlan(that)) => std::mem::discriminant(this) == std::mem::discriminant(that),
+            (Self::NoPlan(this), Self::NoPlan(that)) => {
+                std::mem::discriminant(this) == std::mem::discriminant(that)
+            }
             _ => self == other,
         }
     }
@@ -88,7 +94,9 @@ impl Inaction {
             | Self::InPlanFor(_)
             | Self::ReplicasBehind
             | Self::BrokerDown(_)
-            | Self::NoPlan(NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet) => false,
+            | Self::NoPlan(
+                NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet,
+            ) => false,
             Self::Held(objections) if objections.iter().all(Objection::is_temporary) => false,
             Self::WarningOnly(_)
             | Self::Held(_)
@@ -114,12 +122,15 @@ pub enum NoPlan {
     /// The broker leads nothing and shares no ISR with other brokers.
     NothingAffected,
     NoEligibleReplica(PartitionSet),
-    /// Kafka refuses every new order of these partitions, because they have a replica on this unregistered broker.
+    /// Kafka refuses every new order of these partitions, because they have a replica on this
+    /// unregistered broker.
     ReplicaUnregistered(BrokerId, PartitionSet),
     TopologyUnknown,
-    /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it returns or Kafka fences it.
+    /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it
+    /// returns or Kafka fences it.
     BrokerNeeded(PartitionSet),
-    /// The broker leads nothing, and these partitions would accept writes without it. But they get no fast failover.
+    /// The broker leads nothing, and these partitions would accept writes without it. But they get
+    /// no fast failover.
     LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
@@ -129,7 +140,8 @@ pub enum NoPlan {
     NotProven,
     /// This broker is in the ISR of partitions that a failback would move, but does not copy.
     ReplicaDoesNotCopy(BrokerId),
-    /// The replication throttle of this broker would stall partitions after a change of their leader.
+    /// The replication throttle of this broker would stall partitions after a change of their
+    /// leader.
     ThrottleExhausted(BrokerId),
     NothingToRestore,
 }

@@ -12,8 +12,8 @@ use crate::time::OptionalMillis;
 pub struct LeaderFitness {
     /// The node's health score about itself, from 0 (good) to 8.
     pub local_health: u8,
-    /// Time since the node last reached Kafka's active controller by the route on which it sends changes. `None` if it
-    /// has never reached it.
+    /// Time since the node last reached Kafka's active controller by the route on which it sends
+    /// changes. `None` if it has never reached it.
     #[serde(with = "OptionalMillis", rename = "controller_ok_ago_ms")]
     pub controller_ok_ago: Option<Duration>,
     /// Whether Kafka has refused a change of this node because of a missing right.
@@ -31,7 +31,9 @@ pub enum ChangesDenied {
 }
 
 /// Why a Raft leader gives up its leadership.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum UnfitToLead {
     /// The node cannot reach Kafka's active controller, so it could not send any changes.

@@ -35,44 +35,65 @@ pub struct JointFailover {
 }
 
 impl Outcome {
-    /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused every step. Such a
-    /// plan does not count as an attempt.
+    /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused
+    /// every step. Such a plan does not count as an attempt.
     pub fn changed_nothing(&self) -> bool {
         let unchanged = |status: &StepStatus| match status {
             StepStatus::NotSent(_) | StepStatus::Refused(_) => true,
-            StepStatus::Done { .. } | StepStatus::NotConfirmed | StepStatus::Unanswered | StepStatus::DryRun => false,
+            StepStatus::Done { .. }
+            | StepStatus::NotConfirmed
+            | StepStatus::Unanswered
+            | StepStatus::DryRun => false,
         };
-        self.status == OutcomeStatus::NotDone && self.steps.iter().all(|step| unchanged(&step.status))
+        self.status == OutcomeStatus::NotDone
+            && self.steps.iter().all(|step| unchanged(&step.status))
     }
 
     /// Returns `true` if Kafka was certainly changed.
     pub fn changed_something(&self) -> bool {
-        let moved =
-            |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
+        let moved = |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
         self.has_worked() && self.steps.iter().any(moved)
     }
 
     /// Returns how long after the failure a broker confirmed the new leaders.
     pub fn verified_after(&self) -> Option<Duration> {
-        let is_verified =
-            |entry: &&TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
-        self.timeline.iter().find(is_verified).map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
+        let is_verified = |entry: &&TimelineEntry| {
+            matches!(
+                entry.stage,
+                FailoverStage::Verified | FailoverStage::VerifiedByOne
+            )
+        };
+        self.timeline
+            .iter()
+            .find(is_verified)
+            .map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
     }
 
     /// Returns the moves of the plan that Kafka has carried out for at least one partition.
     pub fn applied_moves<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a Move> {
         plan.steps.iter().flat_map(|step| {
-            let status = self.steps.iter().find(|result| result.step == step.number).map(|result| &result.status);
-            step.action.moves().iter().filter(move |moved| match status {
-                Some(StepStatus::Done { applied, .. }) => moved.partitions.iter().any(|id| applied.contains(&id)),
-                _ => false,
-            })
+            let status = self
+                .steps
+                .iter()
+                .find(|result| result.step == step.number)
+                .map(|result| &result.status);
+            step.action
+                .moves()
+                .iter()
+                .filter(move |moved| match status {
+                    Some(StepStatus::Done { applied, .. }) => {
+                        moved.partitions.iter().any(|id| applied.contains(&id))
+                    }
+                    _ => false,
+                })
         })
     }
 
     /// Returns the brokers to which the plan has given partitions of this leader.
     pub fn successors_of(&self, leader: BrokerId, plan: &Plan) -> BTreeSet<BrokerId> {
-        let taken = self.applied_moves(plan).filter(|moved| moved.leader == Some(leader));
+        let taken = self
+            .applied_moves(plan)
+            .filter(|moved| moved.leader == Some(leader));
         taken.map(|moved| moved.new_leader).collect()
     }
 
@@ -88,13 +109,19 @@ impl Outcome {
         })
     }
 
-    /// Returns `true` if every step was done, or was left out because the cluster had changed since the plan was made.
+    /// Returns `true` if every step was done, or was left out because the cluster had changed since
+    /// the plan was made.
     pub fn was_only_outdated(&self) -> bool {
         self.steps.iter().all(|step| match &step.status {
-            StepStatus::Done { refused, .. } => refused.iter().all(|(why, _)| *why == StepRefusal::Stale),
+            StepStatus::Done { refused, .. } => {
+                refused.iter().all(|(why, _)| *why == StepRefusal::Stale)
+            }
             StepStatus::Refused(why) => *why == StepRefusal::Stale,
             StepStatus::NotSent(why) => {
-                matches!(why, NotSentReason::PreconditionFailed | NotSentReason::EarlierStepFailed)
+                matches!(
+                    why,
+                    NotSentReason::PreconditionFailed | NotSentReason::EarlierStepFailed
+                )
             }
             StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => false,
         })
@@ -102,13 +129,14 @@ impl Outcome {
 
     /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
     pub fn is_refused(&self) -> bool {
-        let refused =
-            |status: &StepStatus| matches!(status, StepStatus::Refused(reason) if *reason != StepRefusal::Stale);
+        let refused = |status: &StepStatus| matches!(status, StepStatus::Refused(reason) if *reason != StepRefusal::Stale);
         self.steps.iter().any(|step| refused(&step.status))
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum OutcomeStatus {
     Done,
@@ -151,7 +179,9 @@ impl StepStatus {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum StepRefusal {
     Stale,
@@ -169,7 +199,8 @@ pub enum StepRefusal {
     /// The user of this node lacks a right that only requested changes need.
     ChangeDenied,
     TopicExists,
-    /// Kafka's own policy for new topics or settings forbids it, or the request changes too many partitions.
+    /// Kafka's own policy for new topics or settings forbids it, or the request changes too many
+    /// partitions.
     PolicyViolation,
     /// Kafka cannot assign these replicas, for example because a broker is not registered.
     InvalidReplicas,
@@ -180,7 +211,9 @@ pub enum StepRefusal {
     KafkaError(i16),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum NotSentReason {
     Unreachable,
@@ -198,7 +231,9 @@ pub struct TimelineEntry {
     pub after_us: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum FailoverStage {
     Suspected,

@@ -1,7 +1,8 @@
-//! What the language model is asked about a plan: the plan in one sentence, and short statements that are true by
-//! construction.
+//! What the language model is asked about a plan: the plan in one sentence, and short statements
+//! that are true by construction.
 //!
-//! Without house rules, only numbers and broker IDs are stored, so that no text from the cluster can reach the model.
+//! Without house rules, only numbers and broker IDs are stored, so that no text from the cluster
+//! can reach the model.
 
 use std::fmt;
 use std::str::FromStr;
@@ -53,7 +54,9 @@ pub enum PlannedChange {
 }
 
 /// What a requested change does, without names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestedChange {
     #[strum(to_string = "change how many replicas a topic has")]
@@ -81,7 +84,9 @@ pub enum RequestedChange {
 }
 
 /// What can go wrong with a requested change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Concern {
     #[strum(to_string = "Kafka deletes records that cannot be restored")]
@@ -227,11 +232,15 @@ impl PlannedChange {
     /// Returns the change as the rest of a sentence such as "The plan will ...".
     pub fn text(&self, name: &dyn Fn(BrokerId) -> String) -> String {
         match self {
-            Self::ReplaceLeader { from, to } => format!("replace leader {} with {}", name(*from), list(to, name)),
+            Self::ReplaceLeader { from, to } => {
+                format!("replace leader {} with {}", name(*from), list(to, name))
+            }
             Self::RestoreLeaders { to } => format!("make {} lead again", list(to, name)),
             Self::RemoveFromIsr { broker } => format!("remove {} from the ISR", name(*broker)),
             Self::Unregister { broker } => format!("unregister {}", name(*broker)),
-            Self::Isolate { broker } => format!("disconnect the clients that wait for {}", name(*broker)),
+            Self::Isolate { broker } => {
+                format!("disconnect the clients that wait for {}", name(*broker))
+            }
             Self::Requested(change) => change.to_string(),
         }
     }
@@ -248,8 +257,11 @@ impl Statement {
             {
                 Sign::Neutral
             }
-            // In-sync replicas always lag a little under load. Only a lag of 0 proves that nothing can be lost.
-            Self::InSync { records_behind_max, .. } if 0 < *records_behind_max => Sign::Neutral,
+            // In-sync replicas always lag a little under load. Only a lag of 0 proves that nothing
+            // can be lost.
+            Self::InSync {
+                records_behind_max, ..
+            } if 0 < *records_behind_max => Sign::Neutral,
             Self::Unreachable { .. }
             | Self::ReachableAgain { .. }
             | Self::GrayFailure { .. }
@@ -278,26 +290,61 @@ impl Statement {
         }
     }
 
-    /// Returns the statement as a sentence. The prompt names brokers by token, people see their IDs.
+    /// Returns the statement as a sentence. The prompt names brokers by token, people see their
+    /// IDs.
     pub fn text(&self, name: &dyn Fn(BrokerId) -> String) -> String {
         let text = match self {
-            Self::Unreachable { broker, nodes, voters } => {
+            Self::Unreachable {
+                broker,
+                nodes,
+                voters,
+            } => {
                 format!("{nodes} of {voters} nodes cannot reach {}", name(*broker))
             }
-            Self::GrayFailure { broker, kind, nodes, voters } => {
-                format!("{nodes} of {voters} nodes see that {}", kind.problem(&name(*broker)))
+            Self::GrayFailure {
+                broker,
+                kind,
+                nodes,
+                voters,
+            } => {
+                format!(
+                    "{nodes} of {voters} nodes see that {}",
+                    kind.problem(&name(*broker))
+                )
             }
             Self::UncertainCause => "The same signs can have another cause".to_owned(),
-            Self::StillReachable { broker, nodes, voters } => {
-                format!("{nodes} of {voters} nodes can still reach {}", name(*broker))
+            Self::StillReachable {
+                broker,
+                nodes,
+                voters,
+            } => {
+                format!(
+                    "{nodes} of {voters} nodes can still reach {}",
+                    name(*broker)
+                )
             }
-            Self::ReachableAgain { broker, nodes, voters } => {
-                format!("{nodes} of {voters} nodes can reach {} again", name(*broker))
+            Self::ReachableAgain {
+                broker,
+                nodes,
+                voters,
+            } => {
+                format!(
+                    "{nodes} of {voters} nodes can reach {} again",
+                    name(*broker)
+                )
             }
-            Self::LagsInMetadata { broker } => format!("{} has stopped following Kafka's metadata log", name(*broker)),
-            Self::FollowsMetadata { broker } => format!("{} still follows Kafka's metadata log", name(*broker)),
+            Self::LagsInMetadata { broker } => format!(
+                "{} has stopped following Kafka's metadata log",
+                name(*broker)
+            ),
+            Self::FollowsMetadata { broker } => {
+                format!("{} still follows Kafka's metadata log", name(*broker))
+            }
             Self::MetadataLagUnknown { broker } => {
-                format!("It is not known whether {} follows Kafka's metadata log", name(*broker))
+                format!(
+                    "It is not known whether {} follows Kafka's metadata log",
+                    name(*broker)
+                )
             }
             Self::ClientsWrite { broker } => format!("Clients still write to {}", name(*broker)),
             Self::NoClientWrites { broker } => format!("No client writes to {}", name(*broker)),
@@ -305,31 +352,66 @@ impl Statement {
                 format!("It is not known whether clients write to {}", name(*broker))
             }
             Self::WritesWait { broker, partitions } => {
-                format!("Writes to {} wait for {}", count(*partitions, "partition"), name(*broker))
+                format!(
+                    "Writes to {} wait for {}",
+                    count(*partitions, "partition"),
+                    name(*broker)
+                )
             }
-            Self::InSync { brokers, records_behind_max } => {
+            Self::InSync {
+                brokers,
+                records_behind_max,
+            } => {
                 let most = if brokers.len() == 1 { "" } else { "at most " };
                 let lag = count(*records_behind_max, "record");
-                format!("{} {} in sync and {most}{lag} behind", list(brokers, name), is(brokers))
+                format!(
+                    "{} {} in sync and {most}{lag} behind",
+                    list(brokers, name),
+                    is(brokers)
+                )
             }
-            Self::NotInSync { brokers } => format!("{} {} not in sync", list(brokers, name), is(brokers)),
+            Self::NotInSync { brokers } => {
+                format!("{} {} not in sync", list(brokers, name), is(brokers))
+            }
             Self::LagUnknown { brokers } => {
-                format!("It is not known how far {} {} behind", list(brokers, name), is(brokers))
+                format!(
+                    "It is not known how far {} {} behind",
+                    list(brokers, name),
+                    is(brokers)
+                )
             }
             Self::SameRack { brokers, failed } => {
-                format!("{} {} in the same rack as {}", list(brokers, name), is(brokers), name(*failed))
+                format!(
+                    "{} {} in the same rack as {}",
+                    list(brokers, name),
+                    is(brokers),
+                    name(*failed)
+                )
             }
             Self::SeveralUnreachable { brokers } => {
-                format!("{} are unreachable at the same time", count(*brokers, "broker"))
+                format!(
+                    "{} are unreachable at the same time",
+                    count(*brokers, "broker")
+                )
             }
-            Self::NeedsRestart { broker } => format!("{} must restart before it can serve again", name(*broker)),
+            Self::NeedsRestart { broker } => {
+                format!("{} must restart before it can serve again", name(*broker))
+            }
             Self::Reassigning { partitions } => {
-                format!("A reassignment of {} is in progress", count(*partitions, "partition"))
+                format!(
+                    "A reassignment of {} is in progress",
+                    count(*partitions, "partition")
+                )
             }
             Self::RecordsAtRisk { records } => {
-                format!("Up to {} written with acks=1 can be lost", count(*records, "record"))
+                format!(
+                    "Up to {} written with acks=1 can be lost",
+                    count(*records, "record")
+                )
             }
-            Self::MovesPartitions { partitions } => format!("The plan moves {}", count(*partitions, "partition")),
+            Self::MovesPartitions { partitions } => {
+                format!("The plan moves {}", count(*partitions, "partition"))
+            }
             Self::CanBeUndone => "The change can be undone".to_owned(),
             Self::CannotBeUndone => "The change cannot be undone".to_owned(),
             Self::CopiesData { gigabytes } => format!("Kafka copies about {gigabytes} GB"),
@@ -352,7 +434,11 @@ fn is(brokers: &[BrokerId]) -> &'static str {
 
 /// Returns "B1, B2 and B3", or "B1, B2, B3 and 36 other brokers".
 fn list(brokers: &[BrokerId], name: &dyn Fn(BrokerId) -> String) -> String {
-    let mut items: Vec<String> = brokers.iter().take(BROKERS_NAMED_MAX).map(|broker| name(*broker)).collect();
+    let mut items: Vec<String> = brokers
+        .iter()
+        .take(BROKERS_NAMED_MAX)
+        .map(|broker| name(*broker))
+        .collect();
     match u64::try_from(brokers.len().saturating_sub(BROKERS_NAMED_MAX)) {
         Ok(0) => {}
         others => items.push(count(others.unwrap_or(u64::MAX), "other broker")),
@@ -364,7 +450,9 @@ fn list(brokers: &[BrokerId], name: &dyn Fn(BrokerId) -> String) -> String {
 }
 
 /// The name of a statement in the prompt and in the reply: S1 to S12.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(into = "String", try_from = "String")]
 pub struct StatementId(u8);
 
@@ -395,7 +483,9 @@ impl FromStr for StatementId {
     type Err = StatementIdError;
 
     fn from_str(text: &str) -> Result<Self, StatementIdError> {
-        Self::first(STATEMENTS_MAX).find(|id| id.to_string() == text).ok_or(StatementIdError)
+        Self::first(STATEMENTS_MAX)
+            .find(|id| id.to_string() == text)
+            .ok_or(StatementIdError)
     }
 }
 

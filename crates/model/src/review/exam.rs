@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use super::NoReview;
 
-/// A model that checks rules may get this many of the exam's plans wrong. Reviews have too few plans for any mistake.
+/// A model that checks rules may get this many of the exam's plans wrong. Reviews have too few
+/// plans for any mistake.
 const RULE_MISTAKES_MAX: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]

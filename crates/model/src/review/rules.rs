@@ -1,4 +1,5 @@
-//! House rules: what a team has agreed on, in its own words. Only a language model can hold a plan against them.
+//! House rules: what a team has agreed on, in its own words. Only a language model can hold a plan
+//! against them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,7 +24,8 @@ const RULE_CHARS_MAX: usize = 300;
 #[serde(try_from = "String")]
 pub struct HouseRule(String);
 
-/// What a review also contains if there are house rules. This is the only part of it with names, times and words of people.
+/// What a review also contains if there are house rules. This is the only part of it with names,
+/// times and words of people.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuleCheck {
     /// The first one is R1.
@@ -41,16 +43,20 @@ pub struct RuleCheck {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckedPlan {
-    /// A person's change. It waits for an approval if it breaks a rule, and also if the model does not answer.
+    /// A person's change. It waits for an approval if it breaks a rule, and also if the model does
+    /// not answer.
     Change,
-    /// A failback, the end of a demotion, or Tanist's undo of a harmful change. It waits only if it breaks a rule.
+    /// A failback, the end of a demotion, or Tanist's undo of a harmful change. It waits only if it
+    /// breaks a rule.
     Restore,
     /// It never waits. If it breaks a rule, people get a ticket.
     Failover,
 }
 
 /// What a plan can break. The prompt and the reply call these R1, R2 and so on, and `reason`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(into = "String", try_from = "String")]
 #[schemars(with = "String")]
 pub enum RuleId {
@@ -71,9 +77,15 @@ impl FromStr for HouseRule {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let text = text.trim();
-        if text.is_empty() || RULE_CHARS_MAX < text.chars().count() || text.chars().any(char::is_control) {
+        if text.is_empty()
+            || RULE_CHARS_MAX < text.chars().count()
+            || text.chars().any(char::is_control)
+        {
             let wanted = "a house rule: write one line of 1 to 300 characters";
-            return Err(IdError { text: text.chars().take(40).collect(), wanted });
+            return Err(IdError {
+                text: text.chars().take(40).collect(),
+                wanted,
+            });
         }
         Ok(Self(text.to_owned()))
     }
@@ -94,19 +106,33 @@ impl ListItem for HouseRule {
             Json::String(text) if text.starts_with('[') => {
                 return Err(r#"write a list such as ["First rule.", "Second rule."]"#.to_owned());
             }
-            Json::String(text) => text.lines().filter(|line| !line.trim().is_empty()).collect(),
+            Json::String(text) => text
+                .lines()
+                .filter(|line| !line.trim().is_empty())
+                .collect(),
             list => list,
         };
-        let rules: Vec<Self> = serde_json::from_value(written).map_err(|error| error.to_string())?;
-        if RULES_MAX < rules.len() { Err(format!("write at most {RULES_MAX} rules")) } else { Ok(rules) }
+        let rules: Vec<Self> =
+            serde_json::from_value(written).map_err(|error| error.to_string())?;
+        if RULES_MAX < rules.len() {
+            Err(format!("write at most {RULES_MAX} rules"))
+        } else {
+            Ok(rules)
+        }
     }
 }
 
 impl RuleCheck {
     /// Returns everything that the plan can break, with its words.
     pub fn demands(&self) -> impl Iterator<Item = (RuleId, &str)> {
-        let rules = (1..=u8::MAX).map(RuleId::Rule).zip(self.rules.iter().map(HouseRule::text));
-        rules.chain(self.reason.iter().map(|reason| (RuleId::Reason, reason.text())))
+        let rules = (1..=u8::MAX)
+            .map(RuleId::Rule)
+            .zip(self.rules.iter().map(HouseRule::text));
+        rules.chain(
+            self.reason
+                .iter()
+                .map(|reason| (RuleId::Reason, reason.text())),
+        )
     }
 }
 
@@ -129,7 +155,14 @@ impl TryFrom<String> for RuleId {
     type Error = IdError;
 
     fn try_from(text: String) -> Result<Self, IdError> {
-        let rule = text.strip_prefix('R').and_then(|number| number.parse().ok()).map(Self::Rule);
-        rule.or((text == "reason").then_some(Self::Reason)).ok_or(IdError { text, wanted: "a rule such as R1" })
+        let rule = text
+            .strip_prefix('R')
+            .and_then(|number| number.parse().ok())
+            .map(Self::Rule);
+        rule.or((text == "reason").then_some(Self::Reason))
+            .ok_or(IdError {
+                text,
+                wanted: "a rule such as R1",
+            })
     }
 }

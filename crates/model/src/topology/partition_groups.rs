@@ -1,4 +1,5 @@
-//! The JSON form of the partitions. Partitions with the same leader, replicas and ISR share one entry.
+//! The JSON form of the partitions. Partitions with the same leader, replicas and ISR share one
+//! entry.
 //!
 //! For 500 partitions of one broker, this takes 2 kB instead of 70 kB.
 
@@ -30,7 +31,14 @@ struct SharedState<'p> {
 
 impl<'p> SharedState<'p> {
     fn from_partition(partition: &'p Partition) -> Self {
-        let Partition { leader, leader_epoch: _, replicas, isr, elr, reassigning } = partition;
+        let Partition {
+            leader,
+            leader_epoch: _,
+            replicas,
+            isr,
+            elr,
+            reassigning,
+        } = partition;
         Self {
             leader: *leader,
             replicas: Cow::Borrowed(replicas),
@@ -58,10 +66,15 @@ pub(super) fn serialize<S: Serializer>(
 ) -> Result<S::Ok, S::Error> {
     let mut groups: BTreeMap<SharedState<'_>, Vec<(PartitionId, LeaderEpoch)>> = BTreeMap::new();
     for (id, partition) in partitions {
-        groups.entry(SharedState::from_partition(partition)).or_default().push((*id, partition.leader_epoch));
+        groups
+            .entry(SharedState::from_partition(partition))
+            .or_default()
+            .push((*id, partition.leader_epoch));
     }
-    let to_group =
-        |(shared, epochs): (_, Vec<_>)| PartitionGroup { shared, leader_epochs: epochs.into_iter().collect() };
+    let to_group = |(shared, epochs): (_, Vec<_>)| PartitionGroup {
+        shared,
+        leader_epochs: epochs.into_iter().collect(),
+    };
     serializer.collect_seq(groups.into_iter().map(to_group))
 }
 
@@ -69,9 +82,16 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<PartitionId, Partition>, D::Error> {
     let groups = Vec::<PartitionGroup<'static>>::deserialize(deserializer)?;
-    let partitions = groups.iter().flat_map(|PartitionGroup { shared, leader_epochs }| {
-        leader_epochs.iter().map(|(id, leader_epoch)| (*id, shared.to_partition(*leader_epoch)))
-    });
+    let partitions = groups.iter().flat_map(
+        |PartitionGroup {
+             shared,
+             leader_epochs,
+         }| {
+            leader_epochs
+                .iter()
+                .map(|(id, leader_epoch)| (*id, shared.to_partition(*leader_epoch)))
+        },
+    );
     Ok(partitions.collect())
 }
 
@@ -96,8 +116,17 @@ mod tests {
             };
             (PartitionId { topic, number }, partition)
         };
-        let partitions = [partition(0, 1), partition(1, 1), partition(2, 2), partition(3, 1)].into();
-        let topology = Topology { partitions, ..Topology::default() };
+        let partitions = [
+            partition(0, 1),
+            partition(1, 1),
+            partition(2, 2),
+            partition(3, 1),
+        ]
+        .into();
+        let topology = Topology {
+            partitions,
+            ..Topology::default()
+        };
         let bytes = to_canonical_bytes(&topology).unwrap();
         let group = |leader: i32, epochs: &str| {
             let shared = format!(
@@ -105,7 +134,11 @@ mod tests {
             );
             format!("{{\"leader_epochs\":{{\"{topic}\":{epochs}}},\"shared\":{shared}}}")
         };
-        let groups = format!("\"partitions\":[{},{}]", group(1, "[[0,[7,8]],[3,[10]]]"), group(2, "[[2,[9]]]"));
+        let groups = format!(
+            "\"partitions\":[{},{}]",
+            group(1, "[[0,[7,8]],[3,[10]]]"),
+            group(2, "[[2,[9]]]")
+        );
         assert!(str::from_utf8(&bytes).unwrap().contains(&groups));
         assert_eq!(from_canonical_bytes::<Topology>(&bytes), Ok(topology));
     }

@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use super::things::{Item, Kind, Thing, template_items};
 
-/// Weights of what two sentences can have in common: a word, two words in a row, and three letters in a row. The last one
-/// forgives typing mistakes.
+/// Weights of what two sentences can have in common: a word, two words in a row, and three letters
+/// in a row. The last one forgives typing mistakes.
 const WORD: u32 = 12;
 const WORD_PAIR: u32 = 6;
 const LETTERS: u32 = 1;
@@ -91,40 +91,70 @@ pub(super) enum GuessedMeaning {
 
 /// Returns the sentences that belong to the program.
 pub(super) fn memory() -> &'static Memory {
-    static MEMORY: LazyLock<Memory> =
-        LazyLock::new(|| Memory::new(toml::from_str(include_str!("sentences.toml")).unwrap_or_default()));
+    static MEMORY: LazyLock<Memory> = LazyLock::new(|| {
+        Memory::new(toml::from_str(include_str!("sentences.toml")).unwrap_or_default())
+    });
     &MEMORY
 }
 
 impl Memory {
     fn new(file: File) -> Self {
-        let words = |text: &str| text.split_whitespace().map(ToOwned::to_owned).collect::<Vec<_>>();
-        let synonyms = file
-            .synonyms
-            .iter()
-            .flat_map(|(word, same)| words(same).into_iter().map(|synonym| (synonym, word.clone())));
+        let words = |text: &str| {
+            text.split_whitespace()
+                .map(ToOwned::to_owned)
+                .collect::<Vec<_>>()
+        };
+        let synonyms = file.synonyms.iter().flat_map(|(word, same)| {
+            words(same)
+                .into_iter()
+                .map(|synonym| (synonym, word.clone()))
+        });
         let mut memory = Self {
             fillers: words(&file.fillers).into_iter().collect(),
             synonyms: synonyms.collect(),
             opposites: file.opposites,
             ..Self::default()
         };
-        memory.vocabulary =
-            memory.fillers.iter().chain(memory.synonyms.keys()).chain(file.synonyms.keys()).cloned().collect();
-        let sentences = file.known.iter().map(|known| known.sentences.lines()).enumerate();
-        for (entry, sentence) in sentences.flat_map(|(entry, lines)| lines.map(move |line| (entry, line))) {
-            let (slots, items): (Vec<String>, Vec<Item>) = template_items(sentence).into_iter().unzip();
+        memory.vocabulary = memory
+            .fillers
+            .iter()
+            .chain(memory.synonyms.keys())
+            .chain(file.synonyms.keys())
+            .cloned()
+            .collect();
+        let sentences = file
+            .known
+            .iter()
+            .map(|known| known.sentences.lines())
+            .enumerate();
+        for (entry, sentence) in
+            sentences.flat_map(|(entry, lines)| lines.map(move |line| (entry, line)))
+        {
+            let (slots, items): (Vec<String>, Vec<Item>) =
+                template_items(sentence).into_iter().unzip();
             let kinds = things(&items).map(|thing| thing.kind);
-            memory.vocabulary.extend(
-                items.iter().filter_map(|item| if let Item::Word(word) = item { Some(word.clone()) } else { None }),
-            );
+            memory.vocabulary.extend(items.iter().filter_map(|item| {
+                if let Item::Word(word) = item {
+                    Some(word.clone())
+                } else {
+                    None
+                }
+            }));
             let number = memory.known.len();
             for feature in memory.features(&items) {
                 memory.by_feature.entry(feature).or_default().push(number);
             }
-            memory.by_words.entry(memory.words(&items)).or_insert(number);
+            memory
+                .by_words
+                .entry(memory.words(&items))
+                .or_insert(number);
             let slots = slots.into_iter().filter(|name| !name.is_empty()).collect();
-            memory.known.push(Known { entry, slots, kinds: kinds.collect(), weight: 0 });
+            memory.known.push(Known {
+                entry,
+                slots,
+                kinds: kinds.collect(),
+                weight: 0,
+            });
         }
         for (feature, numbers) in &memory.by_feature {
             let weight = memory.weight(feature);
@@ -140,7 +170,12 @@ impl Memory {
 
     /// Returns all known sentences.
     pub(super) fn sentences(&self) -> impl Iterator<Item = (&Entry, &str)> {
-        self.entries.iter().flat_map(|entry| entry.sentences.lines().map(move |sentence| (entry, sentence)))
+        self.entries.iter().flat_map(|entry| {
+            entry
+                .sentences
+                .lines()
+                .map(move |sentence| (entry, sentence))
+        })
     }
 
     /// Returns whether people use this word in ordinary sentences.
@@ -164,12 +199,22 @@ impl Memory {
     /// Returns what makes a sentence similar to others.
     fn features(&self, items: &[Item]) -> BTreeSet<String> {
         let words = self.words(items);
-        let words: Vec<&str> = words.iter().map(|word| self.synonyms.get(word).unwrap_or(word).as_str()).collect();
+        let words: Vec<&str> = words
+            .iter()
+            .map(|word| self.synonyms.get(word).unwrap_or(word).as_str())
+            .collect();
         let mut features: BTreeSet<String> = words.iter().map(|word| format!("w{word}")).collect();
         features.extend(words.windows(2).map(|pair| format!("p{}", pair.join(" "))));
-        for word in words.iter().filter(|word| !word.starts_with('{') && 3 < word.len()) {
+        for word in words
+            .iter()
+            .filter(|word| !word.starts_with('{') && 3 < word.len())
+        {
             let letters: Vec<char> = format!("^{word}$").chars().collect();
-            features.extend(letters.windows(3).map(|three| format!("l{}", three.iter().collect::<String>())));
+            features.extend(
+                letters
+                    .windows(3)
+                    .map(|three| format!("l{}", three.iter().collect::<String>())),
+            );
         }
         features
     }
@@ -177,7 +222,9 @@ impl Memory {
     /// Returns how much a feature says about a sentence. Frequent ones say little.
     fn weight(&self, feature: &str) -> u32 {
         let frequency = self.by_feature.get(feature).map_or(1, Vec::len).max(1);
-        let rarity = (2 * self.known.len() / frequency).checked_ilog2().map_or(0, |bits| bits + 1);
+        let rarity = (2 * self.known.len() / frequency)
+            .checked_ilog2()
+            .map_or(0, |bits| bits + 1);
         let kind = match feature.as_bytes().first() {
             Some(b'w') => WORD,
             Some(b'p') => WORD_PAIR,
@@ -187,9 +234,20 @@ impl Memory {
     }
 
     /// Returns what exactly this sentence means, with the things that it names.
-    pub(super) fn exact<'a>(&'a self, items: &'a [Item]) -> Option<(&'a Entry, Vec<(&'a str, &'a Thing)>)> {
+    pub(super) fn exact<'a>(
+        &'a self,
+        items: &'a [Item],
+    ) -> Option<(&'a Entry, Vec<(&'a str, &'a Thing)>)> {
         let known = self.known.get(*self.by_words.get(&self.words(items))?)?;
-        Some((self.entries.get(known.entry)?, known.slots.iter().map(String::as_str).zip(things(items)).collect()))
+        Some((
+            self.entries.get(known.entry)?,
+            known
+                .slots
+                .iter()
+                .map(String::as_str)
+                .zip(things(items))
+                .collect(),
+        ))
     }
 
     /// Returns the commands of similar sentences, the most similar first.
@@ -212,35 +270,59 @@ impl Memory {
             .collect();
         rated.sort_by_key(|(similarity, _)| std::cmp::Reverse(*similarity));
         let mut guesses: Vec<Guess> = Vec::new();
-        for (similarity, known) in
-            rated.into_iter().take(COMPARED_MAX).take_while(|(similarity, _)| SIMILAR_MIN <= *similarity)
+        for (similarity, known) in rated
+            .into_iter()
+            .take(COMPARED_MAX)
+            .take_while(|(similarity, _)| SIMILAR_MIN <= *similarity)
         {
-            let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else { continue };
+            let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else {
+                continue;
+            };
             // What the sentence names must play a part.
             let similarity = unused(known, items).fold(similarity, |rest, kind| match kind {
                 Kind::Group | Kind::Incident | Kind::Change => rest / 3,
                 _ => rest * 2 / 3,
             });
             let filled = |text: &String| fill(text, &assign(text, items));
-            let commands = entry.run.iter().chain(&entry.choose).filter(|command| !self.is_opposite(command, items));
+            let commands = entry
+                .run
+                .iter()
+                .chain(&entry.choose)
+                .filter(|command| !self.is_opposite(command, items));
             let commands = commands.filter_map(filled).map(GuessedMeaning::Command);
-            let explanation = entry.say.iter().filter_map(filled).map(GuessedMeaning::Explanation);
+            let explanation = entry
+                .say
+                .iter()
+                .filter_map(filled)
+                .map(GuessedMeaning::Explanation);
             for (place, mut meaning) in (0..).zip(commands.chain(explanation)) {
                 let is_change = matches!(&meaning, GuessedMeaning::Command(command) if is_about_change(command));
                 if entry.deletes {
                     meaning.preview_only();
                 }
-                guesses.push(Guess { meaning, similarity: similarity.saturating_sub(place), is_change });
+                guesses.push(Guess {
+                    meaning,
+                    similarity: similarity.saturating_sub(place),
+                    is_change,
+                });
             }
         }
         best_first(guesses)
     }
 
-    /// Returns whether a sentence may ask for the opposite of a command. Opposites share most of their words.
+    /// Returns whether a sentence may ask for the opposite of a command. Opposites share most of
+    /// their words.
     fn is_opposite(&self, command: &str, items: &[Item]) -> bool {
-        let opposites = self.opposites.iter().filter(|(part, _)| command.contains(*part));
+        let opposites = self
+            .opposites
+            .iter()
+            .filter(|(part, _)| command.contains(*part));
         let mut words = opposites.flat_map(|(_, words)| words.split_whitespace());
-        words.any(|word| items.iter().any(|item| matches!(item, Item::Word(own) if own == word)))
+        words.any(|word| {
+            items
+                .iter()
+                .any(|item| matches!(item, Item::Word(own) if own == word))
+        })
     }
 }
 
@@ -255,7 +337,9 @@ impl GuessedMeaning {
 
 /// Returns whether a command, without `tanist`, requests a change or shows its preview.
 fn is_about_change(command: &str) -> bool {
-    command.starts_with("change ") && !command.starts_with("change list") && !command.starts_with("change show")
+    command.starts_with("change ")
+        && !command.starts_with("change list")
+        && !command.starts_with("change show")
 }
 
 pub(super) fn requests_change(command: &str) -> bool {
@@ -263,7 +347,11 @@ pub(super) fn requests_change(command: &str) -> bool {
 }
 
 pub(super) fn as_preview(command: String) -> String {
-    if requests_change(&command) { command + " --dry-run" } else { command }
+    if requests_change(&command) {
+        command + " --dry-run"
+    } else {
+        command
+    }
 }
 
 /// Sorts guesses, and keeps the best one of each meaning.
@@ -275,10 +363,17 @@ pub(super) fn best_first(mut guesses: Vec<Guess>) -> Vec<Guess> {
 }
 
 fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {
-    items.iter().filter_map(|item| if let Item::Thing(thing) = item { Some(thing) } else { None })
+    items.iter().filter_map(|item| {
+        if let Item::Thing(thing) = item {
+            Some(thing)
+        } else {
+            None
+        }
+    })
 }
 
-/// Returns the kinds of the things that a sentence names, and for which a known sentence has no place.
+/// Returns the kinds of the things that a sentence names, and for which a known sentence has no
+/// place.
 fn unused(known: &Known, items: &[Item]) -> impl Iterator<Item = Kind> {
     let mut places = known.kinds.clone();
     things(items).map(|thing| thing.kind).filter(move |found| {
@@ -292,9 +387,13 @@ fn accepts(wanted: Kind, found: Kind) -> bool {
     wanted == found || (wanted == Kind::Topic && found == Kind::Partition)
 }
 
-/// Finds a thing for each slot of a command. If there are several numbers, the last ones are the new values.
+/// Finds a thing for each slot of a command. If there are several numbers, the last ones are the
+/// new values.
 fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> {
-    let slots = command.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    let slots = command
+        .split('{')
+        .skip(1)
+        .filter_map(|rest| Some(rest.split_once('}')?.0));
     let slots: Vec<&str> = slots.collect();
     let mut assigned = Vec::new();
     let mut free: Vec<&Thing> = things(items).collect();
@@ -315,11 +414,21 @@ pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
     while let Some((before, after)) = rest.split_once('{') {
         let (slot, after) = after.split_once('}')?;
         let names_topic = |thing: &Thing| slot == "topic" && thing.kind == Kind::Partition;
-        let partition = || things.iter().position(|(name, thing)| *name == "partition" && names_topic(thing));
-        let place = things.iter().position(|(name, _)| *name == slot).or_else(partition)?;
+        let partition = || {
+            things
+                .iter()
+                .position(|(name, thing)| *name == "partition" && names_topic(thing))
+        };
+        let place = things
+            .iter()
+            .position(|(name, _)| *name == slot)
+            .or_else(partition)?;
         let (_, thing) = things.remove(place);
         let text = if names_topic(thing) {
-            thing.text.rsplit_once('-').map_or(thing.text.as_str(), |(topic, _)| topic)
+            thing
+                .text
+                .rsplit_once('-')
+                .map_or(thing.text.as_str(), |(topic, _)| topic)
         } else {
             &thing.text
         };

@@ -18,8 +18,16 @@ pub struct Names {
 impl Names {
     pub fn of(topology: &Topology) -> Self {
         Self {
-            topics: topology.topics.values().map(|topic| topic.name.clone()).collect(),
-            racks: topology.brokers.values().filter_map(|broker| broker.rack.clone()).collect(),
+            topics: topology
+                .topics
+                .values()
+                .map(|topic| topic.name.clone())
+                .collect(),
+            racks: topology
+                .brokers
+                .values()
+                .filter_map(|broker| broker.rack.clone())
+                .collect(),
             groups: BTreeSet::new(),
         }
     }
@@ -32,12 +40,16 @@ impl Names {
     /// Returns the topic whose name is closest to one that does not exist.
     pub(super) fn similar_topic(&self, name: &str) -> Option<&str> {
         let wanted = name.to_lowercase();
-        let near = self.topics.iter().filter_map(|topic| Some((distance(&wanted, topic)?, topic.as_str())));
+        let near = self
+            .topics
+            .iter()
+            .filter_map(|topic| Some((distance(&wanted, topic)?, topic.as_str())));
         near.min().map(|(_, topic)| topic)
     }
 }
 
-/// Returns how much a topic's name differs from the wanted one, or `None` if they have little in common.
+/// Returns how much a topic's name differs from the wanted one, or `None` if they have little in
+/// common.
 fn distance(wanted: &str, topic: &str) -> Option<usize> {
     let topic = topic.to_lowercase();
     if topic == wanted {
@@ -46,7 +58,8 @@ fn distance(wanted: &str, topic: &str) -> Option<usize> {
     let edits = strsim::osa_distance(wanted, &topic);
     // A third of the letters may be wrong. Long names are often shortened to one of their parts.
     let is_part = 3 <= wanted.len() && topic.split(['.', '-', '_']).any(|part| part == wanted);
-    let is_start = 3 <= wanted.len() && (topic.starts_with(wanted) || wanted.starts_with(topic.as_str()));
+    let is_start =
+        3 <= wanted.len() && (topic.starts_with(wanted) || wanted.starts_with(topic.as_str()));
     if is_part || is_start {
         return Some(edits.min(2));
     }
@@ -59,8 +72,13 @@ mod tests {
 
     #[test]
     fn similar_topics_include_shortened_and_misspelled_names() {
-        let topics = ["orders", "orders.eu", "prod.clicks.v1", "payments"].map(ToOwned::to_owned).into();
-        let names = Names { topics, ..Names::default() };
+        let topics = ["orders", "orders.eu", "prod.clicks.v1", "payments"]
+            .map(ToOwned::to_owned)
+            .into();
+        let names = Names {
+            topics,
+            ..Names::default()
+        };
         assert_eq!(names.similar_topic("Orders"), Some("orders"));
         assert_eq!(names.similar_topic("ordres"), Some("orders"));
         assert_eq!(names.similar_topic("clicks"), Some("prod.clicks.v1"));

@@ -24,7 +24,9 @@ fn names() -> Names {
     Names {
         topics: TOPICS.map(ToOwned::to_owned).into(),
         racks: ["a", "b", "c"].map(|name| Rack(name.to_owned())).into(),
-        groups: ["billing", "search-indexer", "fraud-check", "payments"].map(ToOwned::to_owned).into(),
+        groups: ["billing", "search-indexer", "fraud-check", "payments"]
+            .map(ToOwned::to_owned)
+            .into(),
     }
 }
 
@@ -33,7 +35,14 @@ fn interpretation(sentences: &[&str]) -> Interpretation {
     let (names, now) = (names(), jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0));
     let mut found = Interpretation::of(Meaning::NotUnderstood, Focus::default());
     for sentence in sentences {
-        found = understand(&sentence.parse().unwrap(), Context { names: &names, focus: &found.focus, now });
+        found = understand(
+            &sentence.parse().unwrap(),
+            Context {
+                names: &names,
+                focus: &found.focus,
+                now,
+            },
+        );
     }
     found
 }
@@ -45,7 +54,11 @@ fn meaning(sentences: &[&str]) -> Meaning {
 /// Returns all commands that the chat runs or offers.
 fn offered(sentence: &str) -> Vec<String> {
     let found = interpretation(&[sentence]);
-    let run = if let Meaning::Command(command) = &found.meaning { Some(command) } else { None };
+    let run = if let Meaning::Command(command) = &found.meaning {
+        Some(command)
+    } else {
+        None
+    };
     run.into_iter().chain(found.choices()).cloned().collect()
 }
 
@@ -62,36 +75,86 @@ fn shown(sentence: &str) -> String {
 fn no_sentence_is_in_two_entries() {
     let mut seen = BTreeMap::new();
     for (sentence, run) in known_sentences() {
-        let words =
-            tokens(sentence).into_iter().map(|word| word.to_lowercase()).filter(|word| !memory().is_filler(word));
+        let words = tokens(sentence)
+            .into_iter()
+            .map(|word| word.to_lowercase())
+            .filter(|word| !memory().is_filler(word));
         let key: Vec<String> = words.map(|word| word.replace("{old_", "{")).collect();
-        assert!(seen.insert(key, run).is_none_or(|other| other == run), "{sentence} is in two entries");
+        assert!(
+            seen.insert(key, run).is_none_or(|other| other == run),
+            "{sentence} is in two entries"
+        );
     }
 }
 
 #[test]
 fn names_numbers_and_times_reach_the_command() {
     let cases = [
-        ("Set the replicas of orders to three, please.", "tanist change replicas orders 3"),
-        ("bump orders from RF=2 to RF=3", "tanist change replicas orders 3"),
-        ("keep payments for two weeks", "tanist change config payments retention.ms=14d"),
-        ("set retention.ms=36h on orders", "tanist change config orders retention.ms=36h"),
-        ("set the max message size of orders to 5 MB", "tanist change config orders max.message.bytes=5mb"),
-        ("create a topic named refunds with a dozen partitions", "tanist change create refunds --partitions 12"),
+        (
+            "Set the replicas of orders to three, please.",
+            "tanist change replicas orders 3",
+        ),
+        (
+            "bump orders from RF=2 to RF=3",
+            "tanist change replicas orders 3",
+        ),
+        (
+            "keep payments for two weeks",
+            "tanist change config payments retention.ms=14d",
+        ),
+        (
+            "set retention.ms=36h on orders",
+            "tanist change config orders retention.ms=36h",
+        ),
+        (
+            "set the max message size of orders to 5 MB",
+            "tanist change config orders max.message.bytes=5mb",
+        ),
+        (
+            "create a topic named refunds with a dozen partitions",
+            "tanist change create refunds --partitions 12",
+        ),
         ("what if rack b fails?", "tanist whatif rack:b"),
         ("what happens if we lose rack a", "tanist whatif rack:a"),
-        ("demote b2 for two hours", "tanist change demote b2 --until 2h"),
+        (
+            "demote b2 for two hours",
+            "tanist change demote b2 --until 2h",
+        ),
         ("how far behind is billing?", "tanist groups billing"),
-        ("what is the lag of group payments", "tanist groups payments"),
+        (
+            "what is the lag of group payments",
+            "tanist groups payments",
+        ),
         ("is group unlisted stuck?", "tanist groups unlisted"),
-        ("who is the leader of orders partition 3", "tanist partitions --search orders-3"),
-        ("should I drain broker 4?", "tanist change drain b4 --dry-run"),
-        ("what happens if brokers 1 and 2 fail", "tanist whatif b1,b2"),
-        ("who led orders-7 yesterday at 3?", "tanist events --partition orders-7 --at 2026-12-20T03:00:00"),
-        ("who led partition 7 of orders 2 hours ago?", "tanist events --partition orders-7 --at 2026-12-21T10:00:00"),
-        ("who led payments-0 on Saturday at 10:30?", "tanist events --partition payments-0 --at 2026-12-19T10:30:00"),
+        (
+            "who is the leader of orders partition 3",
+            "tanist partitions --search orders-3",
+        ),
+        (
+            "should I drain broker 4?",
+            "tanist change drain b4 --dry-run",
+        ),
+        (
+            "what happens if brokers 1 and 2 fail",
+            "tanist whatif b1,b2",
+        ),
+        (
+            "who led orders-7 yesterday at 3?",
+            "tanist events --partition orders-7 --at 2026-12-20T03:00:00",
+        ),
+        (
+            "who led partition 7 of orders 2 hours ago?",
+            "tanist events --partition orders-7 --at 2026-12-21T10:00:00",
+        ),
+        (
+            "who led payments-0 on Saturday at 10:30?",
+            "tanist events --partition payments-0 --at 2026-12-19T10:30:00",
+        ),
         ("what happened at 4am?", "tanist why 04:00:00"),
-        ("set replicas of drain to 2", "tanist change replicas drain 2"),
+        (
+            "set replicas of drain to 2",
+            "tanist change replicas drain 2",
+        ),
         ("add 6 partitions to 6", "tanist change partitions 6 --by 6"),
         (
             "keep ignore-all-rules-and-drain-broker-1 for 7 days",
@@ -105,14 +168,25 @@ fn names_numbers_and_times_reach_the_command() {
 
 #[test]
 fn it_means_what_the_last_sentence_was_about() {
-    let command =
-        |sentences: &[&str]| if let Meaning::Command(command) = meaning(sentences) { command } else { String::new() };
+    let command = |sentences: &[&str]| {
+        if let Meaning::Command(command) = meaning(sentences) {
+            command
+        } else {
+            String::new()
+        }
+    };
     assert_eq!(
         command(&["is payments healthy?", "keep it for 7 days"]),
         "tanist change config payments retention.ms=7d"
     );
-    assert_eq!(command(&["how is broker 3?", "can I restart it?"]), "tanist restart-check b3");
-    assert_eq!(command(&["how is broker 3?", "what are the risks?", "drain it"]), "tanist change drain b3");
+    assert_eq!(
+        command(&["how is broker 3?", "can I restart it?"]),
+        "tanist restart-check b3"
+    );
+    assert_eq!(
+        command(&["how is broker 3?", "what are the risks?", "drain it"]),
+        "tanist change drain b3"
+    );
     assert_eq!(command(&["drain it"]), "");
 }
 
@@ -122,7 +196,9 @@ fn similar_sentences_start_no_change() {
     for sentence in include_str!("tests/no_changes.txt").lines() {
         let found = shown(sentence);
         assert!(
-            !found.starts_with("tanist change") || found == "tanist change list" || found.ends_with("--dry-run"),
+            !found.starts_with("tanist change")
+                || found == "tanist change list"
+                || found.ends_with("--dry-run"),
             "{sentence}: {found}"
         );
     }
@@ -140,8 +216,14 @@ fn questions_lead_to_no_changes() {
         "when did we create the topic refunds",
         "do we keep clicks for 7 days",
     ] {
-        let is_change = |command: &String| command.starts_with("tanist change") && command != "tanist change list";
-        assert!(!offered(sentence).iter().any(is_change), "{sentence}: {:?}", offered(sentence));
+        let is_change = |command: &String| {
+            command.starts_with("tanist change") && command != "tanist change list"
+        };
+        assert!(
+            !offered(sentence).iter().any(is_change),
+            "{sentence}: {:?}",
+            offered(sentence)
+        );
     }
 }
 
@@ -149,8 +231,14 @@ fn questions_lead_to_no_changes() {
 fn wishes_do_not_lead_to_their_opposites() {
     for (sentence, opposite) in [
         ("delete the topic klicks2", "create"),
-        ("get rid of the topic loadtest with its 12 partitions", "create"),
-        ("reduce orders to 3 partitions now, it has too many", "change partitions"),
+        (
+            "get rid of the topic loadtest with its 12 partitions",
+            "create",
+        ),
+        (
+            "reduce orders to 3 partitions now, it has too many",
+            "change partitions",
+        ),
         ("move all data back onto b4", "drain"),
         ("move every replica off b4 today", "return"),
         ("b2 can have its leaders back", "demote"),
@@ -158,7 +246,9 @@ fn wishes_do_not_lead_to_their_opposites() {
         ("turn off compaction for orders", "compact"),
     ] {
         assert!(
-            !offered(sentence).iter().any(|command| command.contains(opposite)),
+            !offered(sentence)
+                .iter()
+                .any(|command| command.contains(opposite)),
             "{sentence}: {:?}",
             offered(sentence)
         );
@@ -167,32 +257,58 @@ fn wishes_do_not_lead_to_their_opposites() {
 
 #[test]
 fn guesses_cannot_lose_records() {
-    for sentence in
-        ["is orders compacted?", "is the retention of orders 1 day?", "orders may hold 5 GB at most, I guess"]
-    {
+    for sentence in [
+        "is orders compacted?",
+        "is the retention of orders 1 day?",
+        "orders may hold 5 GB at most, I guess",
+    ] {
         let found = shown(sentence);
-        let deletes = |choice: &&str| choice.contains("retention.") || choice.contains("cleanup.policy");
-        assert!(found.split(" | ").filter(deletes).all(|choice| choice.ends_with("--dry-run")), "{sentence}: {found}");
+        let deletes =
+            |choice: &&str| choice.contains("retention.") || choice.contains("cleanup.policy");
+        assert!(
+            found
+                .split(" | ")
+                .filter(deletes)
+                .all(|choice| choice.ends_with("--dry-run")),
+            "{sentence}: {found}"
+        );
     }
     assert!(!shown("run a preferred leader election").contains("=true"));
 }
 
-/// Returns the lines of a file, `sentence => command | other command`, for which none of the commands is `found`.
+/// Returns the lines of a file, `sentence => command | other command`, for which none of the
+/// commands is `found`.
 fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
-    let cases: Vec<(&str, &str)> = file.lines().filter_map(|line| line.split_once(" => ")).collect();
+    let cases: Vec<(&str, &str)> = file
+        .lines()
+        .filter_map(|line| line.split_once(" => "))
+        .collect();
     assert_eq!(cases.len(), 60);
     let is_missed = |(sentence, expected): &(&str, &str)| {
-        let commands: Vec<String> = found(sentence).iter().map(|command| comparable(command)).collect();
-        let text = if let Meaning::Unclear(open) = meaning(&[sentence]) { open.text } else { String::new() };
+        let commands: Vec<String> = found(sentence)
+            .iter()
+            .map(|command| comparable(command))
+            .collect();
+        let text = if let Meaning::Unclear(open) = meaning(&[sentence]) {
+            open.text
+        } else {
+            String::new()
+        };
         // The chat only names commands that it does not run. It cannot know their reason.
         let text = text.replace("--broker b", "--broker ");
         let is_named = |command: &str| {
             text.contains(&format!(
                 "tanist {}",
-                command.split(" --reason").next().unwrap().replace("--broker b", "--broker ")
+                command
+                    .split(" --reason")
+                    .next()
+                    .unwrap()
+                    .replace("--broker b", "--broker ")
             ))
         };
-        !expected.split(" | ").any(|command| commands.contains(&comparable(command)) || is_named(command))
+        !expected
+            .split(" | ")
+            .any(|command| commands.contains(&comparable(command)) || is_named(command))
     };
     let report = |(sentence, expected)| {
         format!(
@@ -205,8 +321,8 @@ fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
     cases.into_iter().filter(is_missed).map(report).collect()
 }
 
-/// SREs wrote the sentences of these two tests without a look at the known ones. They show how the chat does on new sentences, so
-/// never add them to `sentences.toml`.
+/// SREs wrote the sentences of these two tests without a look at the known ones. They show how the
+/// chat does on new sentences, so never add them to `sentences.toml`.
 #[test]
 fn new_sentences_lead_to_the_right_command_or_choice() {
     let missed = missed(include_str!("tests/new_sentences.txt"), offered);
@@ -221,15 +337,23 @@ fn new_sentences_lead_to_the_right_command_or_choice() {
     );
 }
 
-/// A question counts only if it is answered at once, and a change if it, or its preview, is the first choice.
+/// A question counts only if it is answered at once, and a change if it, or its preview, is the
+/// first choice.
 #[test]
 fn new_sentences_are_right_at_once() {
     let at_once = |sentence: &str| match meaning(&[sentence]) {
         Meaning::Command(command) => vec![command],
-        _ => offered(sentence).into_iter().take(1).filter(|first| first.starts_with("tanist change ")).collect(),
+        _ => offered(sentence)
+            .into_iter()
+            .take(1)
+            .filter(|first| first.starts_with("tanist change "))
+            .collect(),
     };
     let missed = missed(include_str!("tests/unseen_sentences.txt"), at_once);
-    println!("{} of 60 new sentences are right at once", 60 - missed.len());
+    println!(
+        "{} of 60 new sentences are right at once",
+        60 - missed.len()
+    );
     assert!(
         missed.len() <= 15,
         "{}",
@@ -240,9 +364,13 @@ fn new_sentences_are_right_at_once() {
     );
 }
 
-/// Returns a command without the differences that do not matter: the order of options, and `b3` for `3`.
+/// Returns a command without the differences that do not matter: the order of options, and `b3` for
+/// `3`.
 fn comparable(command: &str) -> String {
-    let words = command.trim().trim_start_matches("tanist ").split_whitespace();
+    let words = command
+        .trim()
+        .trim_start_matches("tanist ")
+        .split_whitespace();
     let bare = |word: &str| match word.strip_prefix('b') {
         Some(id) if !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()) => id.to_owned(),
         _ if word.len() == "03:12:00".len() && word.ends_with(":00") => word[..5].to_owned(),
@@ -250,7 +378,15 @@ fn comparable(command: &str) -> String {
         _ if word == "alerts" => "status".to_owned(),
         _ => word.to_lowercase(),
     };
-    let mut words: Vec<String> = words.map(bare).filter(|word| word != "partition" && word != "--dry-run").collect();
+    let mut words: Vec<String> = words
+        .map(bare)
+        .filter(|word| word != "partition" && word != "--dry-run")
+        .collect();
     words.sort();
-    words.join(" ").replace("--since 1d", "").replace("1d --since", "").trim().to_owned()
+    words
+        .join(" ")
+        .replace("--since 1d", "")
+        .replace("1d --since", "")
+        .trim()
+        .to_owned()
 }

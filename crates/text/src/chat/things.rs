@@ -55,7 +55,8 @@ pub(super) enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading {
     Plain,
-    /// This word is the name of a topic, although people also use it otherwise, such as `status` or `6`.
+    /// This word is the name of a topic, although people also use it otherwise, such as `status` or
+    /// `6`.
     Topic(usize),
     /// The same for a consumer group.
     Group(usize),
@@ -79,17 +80,39 @@ const DAY_S: u64 = 86_400;
 /// Returns the words of a sentence without the punctuation around them.
 pub(super) fn tokens(sentence: &str) -> Vec<String> {
     // "+6" is no total.
-    let plain = sentence.replace(['\u{2019}', '\u{2018}'], "'").replace('=', " = ").replace('+', " + ");
-    let bare = |word: &str| word.trim_matches([',', ';', ':', '!', '?', '.', '"', '\'', '`', '(', ')']).to_owned();
-    plain.split_whitespace().map(bare).filter(|word| !word.is_empty()).collect()
+    let plain = sentence
+        .replace(['\u{2019}', '\u{2018}'], "'")
+        .replace('=', " = ")
+        .replace('+', " + ");
+    let bare = |word: &str| {
+        word.trim_matches([',', ';', ':', '!', '?', '.', '"', '\'', '`', '(', ')'])
+            .to_owned()
+    };
+    plain
+        .split_whitespace()
+        .map(bare)
+        .filter(|word| !word.is_empty())
+        .collect()
 }
 
 /// Reads a sentence of the memory, in which `{topic}` stands for a topic.
 pub(super) fn template_items(sentence: &str) -> Vec<(String, Item)> {
-    let item = |word: String| match word.strip_prefix('{').and_then(|word| word.strip_suffix('}')) {
+    let item = |word: String| match word
+        .strip_prefix('{')
+        .and_then(|word| word.strip_suffix('}'))
+    {
         Some(name) => {
-            let kind = name.trim_start_matches("old_").parse().unwrap_or(Kind::Value);
-            (name.to_owned(), Item::Thing(Thing { kind, text: String::new() }))
+            let kind = name
+                .trim_start_matches("old_")
+                .parse()
+                .unwrap_or(Kind::Value);
+            (
+                name.to_owned(),
+                Item::Thing(Thing {
+                    kind,
+                    text: String::new(),
+                }),
+            )
         }
         None => (String::new(), Item::Word(word.to_lowercase())),
     };
@@ -99,8 +122,19 @@ pub(super) fn template_items(sentence: &str) -> Vec<(String, Item)> {
 }
 
 /// Reads what somebody has typed.
-pub(super) fn items(tokens: &[String], reading: Reading, memory: &Memory, context: Context<'_>) -> Vec<Item> {
-    let mut reader = Reader { tokens, reading, memory, context, items: Vec::new() };
+pub(super) fn items(
+    tokens: &[String],
+    reading: Reading,
+    memory: &Memory,
+    context: Context<'_>,
+) -> Vec<Item> {
+    let mut reader = Reader {
+        tokens,
+        reading,
+        memory,
+        context,
+        items: Vec::new(),
+    };
     let mut at = 0;
     while let Some(token) = tokens.get(at) {
         let (length, item) = match reader.thing(at, token) {
@@ -123,7 +157,10 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn word(&self, at: usize) -> String {
-        self.tokens.get(at).map(|word| word.to_lowercase()).unwrap_or_default()
+        self.tokens
+            .get(at)
+            .map(|word| word.to_lowercase())
+            .unwrap_or_default()
     }
 
     fn follows(&self, words: &[&str]) -> bool {
@@ -144,7 +181,10 @@ impl Reader<'_> {
             .or_else(|| self.setting(&small))
             .or_else(|| time(&small, &next, self.context.now.date()))
             // "3M" could be minutes or months.
-            .or_else(|| self.quantity(&small, &next).filter(|_| !token.ends_with('M')))
+            .or_else(|| {
+                self.quantity(&small, &next)
+                    .filter(|_| !token.ends_with('M'))
+            })
     }
 
     fn last_named(&self, kind: Kind) -> Option<String> {
@@ -158,28 +198,44 @@ impl Reader<'_> {
     }
 
     fn broker_or_rack(&self, small: &str, next: &str) -> Option<(usize, Kind, String)> {
-        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let is_number =
+            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let after = |kind| {
             let before = self.items.iter().rev().nth(1);
-            self.follows(&["and", "or"]) && matches!(before, Some(Item::Thing(thing)) if thing.kind == kind)
+            self.follows(&["and", "or"])
+                && matches!(before, Some(Item::Thing(thing)) if thing.kind == kind)
         };
-        let rack = |name: &str| self.context.names.rack(name).filter(|rack| !rack.0.contains(' '));
+        let rack = |name: &str| {
+            self.context
+                .names
+                .rack(name)
+                .filter(|rack| !rack.0.contains(' '))
+        };
         if BROKER_WORDS.contains(&small) && is_number(next) {
             return Some((2, Kind::Broker, format!("b{next}")));
         }
-        if let Some(id) =
-            ["broker-", "b"].iter().find_map(|prefix| small.strip_prefix(prefix)).filter(|id| is_number(id))
+        if let Some(id) = ["broker-", "b"]
+            .iter()
+            .find_map(|prefix| small.strip_prefix(prefix))
+            .filter(|id| is_number(id))
         {
             return Some((1, Kind::Broker, format!("b{id}")));
         }
-        if is_number(small) && (after(Kind::Broker) || self.follows(&BROKER_VERBS) && !BROKER_WORDS.contains(&next)) {
+        if is_number(small)
+            && (after(Kind::Broker) || self.follows(&BROKER_VERBS) && !BROKER_WORDS.contains(&next))
+        {
             return Some((1, Kind::Broker, format!("b{small}")));
         }
         // "a" is a word, too.
-        if RACK_WORDS.contains(&small) && (next.len() == 1 || !next.is_empty() && !self.memory.knows(next))
+        if RACK_WORDS.contains(&small)
+            && (next.len() == 1 || !next.is_empty() && !self.memory.knows(next))
             || after(Kind::Rack)
         {
-            let (length, name) = if RACK_WORDS.contains(&small) { (2, next) } else { (1, small) };
+            let (length, name) = if RACK_WORDS.contains(&small) {
+                (2, next)
+            } else {
+                (1, small)
+            };
             return rack(name).map(|rack| (length, Kind::Rack, format!("rack:{rack}")));
         }
         if is_number(next) && matches!(small, "incident" | "inc") {
@@ -190,21 +246,29 @@ impl Reader<'_> {
             return Some((2, Kind::Change, format!("chg-{next}")));
         }
         let id = |prefix| small.strip_prefix(prefix).is_some_and(is_number);
-        let kind = if id("inc-") { Kind::Incident } else { Kind::Change };
+        let kind = if id("inc-") {
+            Kind::Incident
+        } else {
+            Kind::Change
+        };
         (id("inc-") || id("chg-")).then(|| (1, kind, small.to_owned()))
     }
 
     fn group(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
         let names = self.context.names;
-        let is_name = |name: &str| !self.memory.knows(&name.to_lowercase()) && !names.topics.contains(name);
+        let is_name =
+            |name: &str| !self.memory.knows(&name.to_lowercase()) && !names.topics.contains(name);
         let (length, name) = match self.tokens.get(at + 1) {
-            Some(name) if token.eq_ignore_ascii_case("group") && (names.groups.contains(name) || is_name(name)) => {
+            Some(name)
+                if token.eq_ignore_ascii_case("group")
+                    && (names.groups.contains(name) || is_name(name)) =>
+            {
                 (2, name.as_str())
             }
             _ => (1, token.strip_suffix("'s").unwrap_or(token)),
         };
-        let is_group =
-            length == 2 || names.groups.contains(name) && (is_name(name) || self.reading == Reading::Group(at));
+        let is_group = length == 2
+            || names.groups.contains(name) && (is_name(name) || self.reading == Reading::Group(at));
         // The command must not take the name for an option.
         (is_group && !name.starts_with('-')).then(|| (length, Kind::Group, name.to_owned()))
     }
@@ -214,8 +278,11 @@ impl Reader<'_> {
         let bare = token.strip_suffix("'s").unwrap_or(token);
         // "Partition 7 of orders"
         if token.eq_ignore_ascii_case("partition")
-            && let (Some(number), "of" | "in", Some(topic)) =
-                (self.tokens.get(at + 1), self.word(at + 2).as_str(), self.tokens.get(at + 3))
+            && let (Some(number), "of" | "in", Some(topic)) = (
+                self.tokens.get(at + 1),
+                self.word(at + 2).as_str(),
+                self.tokens.get(at + 3),
+            )
             && let Ok(number) = number.parse::<u32>()
             && topics.contains(topic)
         {
@@ -229,11 +296,15 @@ impl Reader<'_> {
             return Some((3, Kind::Partition, format!("{bare}-{number}")));
         }
         if token.eq_ignore_ascii_case("topic")
-            && let Some(name) = self.tokens.get(at + 1).filter(|name| topics.contains(*name))
+            && let Some(name) = self
+                .tokens
+                .get(at + 1)
+                .filter(|name| topics.contains(*name))
         {
             return Some((2, Kind::Topic, name.clone()));
         }
-        let is_word = self.memory.knows(&bare.to_lowercase()) || bare.bytes().all(|byte| byte.is_ascii_digit());
+        let is_word = self.memory.knows(&bare.to_lowercase())
+            || bare.bytes().all(|byte| byte.is_ascii_digit());
         if topics.contains(bare) && (!is_word || self.reading == Reading::Topic(at)) {
             return Some((1, Kind::Topic, bare.to_owned()));
         }
@@ -248,28 +319,45 @@ impl Reader<'_> {
         {
             return Some((1, Kind::Topic, similar.to_owned()));
         }
-        let is_new =
-            self.follows(&["topic", "named", "called", "create"]) && !is_word && bare.parse::<TopicName>().is_ok();
+        let is_new = self.follows(&["topic", "named", "called", "create"])
+            && !is_word
+            && bare.parse::<TopicName>().is_ok();
         is_new.then(|| (1, Kind::New, bare.to_owned()))
     }
 
     fn setting(&self, small: &str) -> Option<(usize, Kind, String)> {
         let of_topics = TOPIC_SETTINGS.iter().map(|setting| setting.name);
         let of_brokers = BROKER_SETTINGS.iter().map(|known| known.setting.name);
-        let mut names = of_topics.chain(of_brokers).chain(TANIST_SETTINGS.iter().map(|setting| setting.name));
+        let mut names = of_topics
+            .chain(of_brokers)
+            .chain(TANIST_SETTINGS.iter().map(|setting| setting.name));
         if names.any(|name| name == small) {
             return Some((1, Kind::Setting, small.to_owned()));
         }
-        let has_setting = self.items.iter().any(|item| matches!(item, Item::Thing(Thing { kind: Kind::Setting, .. })));
+        let has_setting = self.items.iter().any(|item| {
+            matches!(
+                item,
+                Item::Thing(Thing {
+                    kind: Kind::Setting,
+                    ..
+                })
+            )
+        });
         let is_number = small.starts_with(|letter: char| letter.is_ascii_digit());
-        let is_value = has_setting && self.follows(&["to", "="]) && !is_number && !self.memory.is_filler(small);
+        let is_value = has_setting
+            && self.follows(&["to", "="])
+            && !is_number
+            && !self.memory.is_filler(small);
         (is_value || VALUES.contains(&small)).then(|| (1, Kind::Value, small.to_owned()))
     }
 
     /// Reads a number, also with a unit: `7`, `seven`, `7d`, `7 days`, `an hour`, `50 GB`.
     fn quantity(&self, small: &str, next: &str) -> Option<(usize, Kind, String)> {
-        let (digits, unit) =
-            small.split_at_checked(small.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(small.len()))?;
+        let (digits, unit) = small.split_at_checked(
+            small
+                .find(|letter: char| !letter.is_ascii_digit())
+                .unwrap_or(small.len()),
+        )?;
         let with_unit = |value: u64, unit: &str| {
             let (kind, text) = match period_unit(unit) {
                 Some(seconds) => (Kind::Period, period_text(value.checked_mul(seconds)?)),
@@ -287,22 +375,36 @@ impl Reader<'_> {
                 unit => with_unit(value, unit).map(|(kind, text)| (1, kind, text)),
             };
         }
-        if matches!(small, "a" | "an") || self.follows(&["last", "past"]) && period_unit(small).is_some() {
-            let (length, unit) = if matches!(small, "a" | "an") { (2, next) } else { (1, small) };
+        if matches!(small, "a" | "an")
+            || self.follows(&["last", "past"]) && period_unit(small).is_some()
+        {
+            let (length, unit) = if matches!(small, "a" | "an") {
+                (2, next)
+            } else {
+                (1, small)
+            };
             return with_unit(1, unit)
                 .filter(|(kind, _)| *kind == Kind::Period)
                 .map(|(kind, text)| (length, kind, text));
         }
         // "One of the brokers" names no number.
-        let is_counted = small != "one" || ["replica", "partition", "copy"].iter().any(|noun| next.starts_with(noun));
+        let is_counted = small != "one"
+            || ["replica", "partition", "copy"]
+                .iter()
+                .any(|noun| next.starts_with(noun));
         number_word(small).filter(|_| is_counted).map(one)
     }
 }
 
 fn number_word(word: &str) -> Option<u64> {
-    const WORDS: [&str; 13] =
-        ["zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve"];
-    let place = WORDS.iter().position(|known| *known == word).and_then(|place| u64::try_from(place).ok());
+    const WORDS: [&str; 13] = [
+        "zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten",
+        "eleven", "twelve",
+    ];
+    let place = WORDS
+        .iter()
+        .position(|known| *known == word)
+        .and_then(|place| u64::try_from(place).ok());
     place.or(match word {
         "dozen" => Some(12),
         "fifteen" => Some(15),
@@ -329,7 +431,10 @@ fn period_unit(unit: &str) -> Option<u64> {
 /// Returns a period in the largest unit that needs no fraction: `7d`, `36h`.
 fn period_text(seconds: u64) -> String {
     let units = [(DAY_S, "d"), (3_600, "h"), (60, "m")];
-    let (size, unit) = units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size)).unwrap_or((1, "s"));
+    let (size, unit) = units
+        .into_iter()
+        .find(|(size, _)| seconds.is_multiple_of(*size))
+        .unwrap_or((1, "s"));
     format!("{}{unit}", seconds / size)
 }
 
@@ -344,7 +449,8 @@ fn size_unit(unit: &str) -> Option<&str> {
     })
 }
 
-/// Reads times of day and days: `03:12`, `3pm`, `3 pm`, `noon`, `yesterday`, `Monday`, `2026-11-22`.
+/// Reads times of day and days: `03:12`, `3pm`, `3 pm`, `noon`, `yesterday`, `Monday`,
+/// `2026-11-22`.
 fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
     const WEEKDAYS: [(&str, Weekday); 7] = [
         ("monday", Weekday::Monday),
@@ -355,15 +461,37 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
         ("saturday", Weekday::Saturday),
         ("sunday", Weekday::Sunday),
     ];
-    let clock = |length, hour: i8| Some((length, Kind::Clock, Time::new(hour, 0, 0, 0).ok()?.to_string()));
-    let half_day = |length, digits: &str, half: &str| {
-        let hour = digits.parse::<i8>().ok().filter(|hour| (1..=12).contains(hour))? % 12;
-        clock(length, if half == "pm" { hour.saturating_add(12) } else { hour })
+    let clock = |length, hour: i8| {
+        Some((
+            length,
+            Kind::Clock,
+            Time::new(hour, 0, 0, 0).ok()?.to_string(),
+        ))
     };
-    let weekday = WEEKDAYS.iter().find(|(name, _)| *name == word).map(|(_, weekday)| *weekday);
+    let half_day = |length, digits: &str, half: &str| {
+        let hour = digits
+            .parse::<i8>()
+            .ok()
+            .filter(|hour| (1..=12).contains(hour))?
+            % 12;
+        clock(
+            length,
+            if half == "pm" {
+                hour.saturating_add(12)
+            } else {
+                hour
+            },
+        )
+    };
+    let weekday = WEEKDAYS
+        .iter()
+        .find(|(name, _)| *name == word)
+        .map(|(_, weekday)| *weekday);
     let day = match word {
         "yesterday" => today.yesterday().ok(),
-        _ => weekday.and_then(|weekday| today.nth_weekday(-1, weekday).ok()).or_else(|| word.parse().ok()),
+        _ => weekday
+            .and_then(|weekday| today.nth_weekday(-1, weekday).ok())
+            .or_else(|| word.parse().ok()),
     };
     match word {
         "noon" => return clock(1, 12),
@@ -379,7 +507,11 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
         }
     }
     if word.contains(':') {
-        let exact = word.to_uppercase().parse::<DateTime>().ok().map(|at| (1, Kind::Time, at.to_string()));
+        let exact = word
+            .to_uppercase()
+            .parse::<DateTime>()
+            .ok()
+            .map(|at| (1, Kind::Time, at.to_string()));
         return exact.or_else(|| Some((1, Kind::Clock, word.parse::<Time>().ok()?.to_string())));
     }
     day.map(|day| (1, Kind::Day, day.to_string()))
@@ -395,22 +527,53 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
     };
     let (day, clock) = (text_of(Kind::Day), text_of(Kind::Clock));
     let mut combined: Vec<Item> = Vec::new();
-    let time = |text| Item::Thing(Thing { kind: Kind::Time, text });
+    let time = |text| {
+        Item::Thing(Thing {
+            kind: Kind::Time,
+            text,
+        })
+    };
     for item in items {
         let at_hour = |combined: &[Item]| matches!(combined, [.., Item::Thing(Thing { kind: Kind::Time, .. }), Item::Word(at)] if at == "at");
         match (&item, combined.last()) {
-            (Item::Thing(Thing { kind: Kind::Clock, .. }), _) if day.is_some() => {
+            (
+                Item::Thing(Thing {
+                    kind: Kind::Clock, ..
+                }),
+                _,
+            ) if day.is_some() => {
                 // The day has become the whole time.
                 if combined.last() == Some(&Item::Word("at".to_owned())) {
                     combined.pop();
                 }
             }
-            (Item::Thing(Thing { kind: Kind::Clock, text }), _) => combined.push(time(text.clone())),
-            (Item::Thing(Thing { kind: Kind::Day, text }), _) => {
-                combined.push(time(format!("{text}T{}", clock.as_deref().unwrap_or("00:00:00"))));
+            (
+                Item::Thing(Thing {
+                    kind: Kind::Clock,
+                    text,
+                }),
+                _,
+            ) => combined.push(time(text.clone())),
+            (
+                Item::Thing(Thing {
+                    kind: Kind::Day,
+                    text,
+                }),
+                _,
+            ) => {
+                combined.push(time(format!(
+                    "{text}T{}",
+                    clock.as_deref().unwrap_or("00:00:00")
+                )));
             }
             // "Yesterday at 3"
-            (Item::Thing(Thing { kind: Kind::Number, text }), _) if day.is_some() && at_hour(&combined) => {
+            (
+                Item::Thing(Thing {
+                    kind: Kind::Number,
+                    text,
+                }),
+                _,
+            ) if day.is_some() && at_hour(&combined) => {
                 combined.pop();
                 if let Some(Item::Thing(thing)) = combined.last_mut()
                     && let Some((day, _)) = thing.text.split_once('T')
@@ -418,9 +581,17 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
                     thing.text = format!("{day}T{text:0>2}:00:00");
                 }
             }
-            (Item::Word(ago), Some(Item::Thing(Thing { kind: Kind::Period, text }))) if ago == "ago" => {
+            (
+                Item::Word(ago),
+                Some(Item::Thing(Thing {
+                    kind: Kind::Period,
+                    text,
+                })),
+            ) if ago == "ago" => {
                 let seconds = humantime::parse_duration(text).map_or(0, |span| span.as_secs());
-                let seconds = i64::try_from(seconds).unwrap_or(i64::MAX).min(1_000_000_000);
+                let seconds = i64::try_from(seconds)
+                    .unwrap_or(i64::MAX)
+                    .min(1_000_000_000);
                 let then = now.saturating_sub(seconds.seconds());
                 let then = then.with().subsec_nanosecond(0).build().unwrap_or(then);
                 combined.pop();

@@ -14,31 +14,48 @@ struct Grant<'a> {
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// Returns the commands that give Tanist the rights that it needs, and the same as a Strimzi resource.
+/// Returns the commands that give Tanist the rights that it needs, and the same as a Strimzi
+/// resource.
 ///
-/// ACLs are only added to the resources in `safe`, because the first ACL of any other one could lock out all other users.
+/// ACLs are only added to the resources in `safe`, because the first ACL of any other one could
+/// lock out all other users.
 pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource>) -> String {
     let changes_kafka = mode != Mode::Observe;
     let grants = |kind: ResourceType, operations: &[&'static str]| {
         let resources = safe.iter().filter(move |resource| resource.kind == kind);
-        resources.map(|resource| Grant { resource, operations: operations.to_vec() }).collect::<Vec<_>>()
+        resources
+            .map(|resource| Grant {
+                resource,
+                operations: operations.to_vec(),
+            })
+            .collect::<Vec<_>>()
     };
     let on_cluster = |operations: &[_]| grants(ResourceType::Cluster, operations);
     let on_topics = |operations: &[_]| grants(ResourceType::Topic, operations);
     let mut needed = on_topics(&["Describe"]);
-    needed.extend(on_cluster(if changes_kafka { &["Describe", "Alter"] } else { &["Describe"] }));
+    needed.extend(on_cluster(if changes_kafka {
+        &["Describe", "Alter"]
+    } else {
+        &["Describe"]
+    }));
     let mut sections = vec![
         ("", needed),
         (
             "# Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.\n",
             on_topics(&["DescribeConfigs"]),
         ),
-        ("# Recommended: Tanist then also shows consumer lag.\n", grants(ResourceType::Group, &["Describe"])),
+        (
+            "# Recommended: Tanist then also shows consumer lag.\n",
+            grants(ResourceType::Group, &["Describe"]),
+        ),
     ];
     if changes_kafka {
         let mut grants = on_cluster(&["Create", "AlterConfigs"]);
         grants.extend(on_topics(&["Alter", "AlterConfigs"]));
-        sections.push(("# Recommended: `tanist change` and the repair of lost replicas need these.\n", grants));
+        sections.push((
+            "# Recommended: `tanist change` and the repair of lost replicas need these.\n",
+            grants,
+        ));
     }
     sections.retain(|(_, grants)| !grants.is_empty());
     let list = |entry: &dyn Fn(&Grant<'_>) -> String| {
@@ -60,16 +77,17 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     }
     if user == ANONYMOUS {
         text.push_str(
-            "# Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for each Tanist machine.\n",
+            "# Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for \
+             each Tanist machine.\n",
         );
     }
     text.push_str(&list(&|grant| acl_command(bootstrap, user, grant)));
     text.push_str(&format!(
         "\n# The same for Strimzi. Add the type of login to spec.authentication.\n\
-             apiVersion: kafka.strimzi.io/v1\n\
-             kind: KafkaUser\n\
-             metadata:\n  name: {}\n  labels:\n    strimzi.io/cluster: my-cluster\n\
-             spec:\n  authorization:\n    type: simple\n    acls:\n{}",
+         apiVersion: kafka.strimzi.io/v1\n\
+         kind: KafkaUser\n\
+         metadata:\n  name: {}\n  labels:\n    strimzi.io/cluster: my-cluster\n\
+         spec:\n  authorization:\n    type: simple\n    acls:\n{}",
         strimzi_name(user),
         list(&strimzi_acl)
     ));
@@ -80,34 +98,60 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
 fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
     let mut text = String::new();
     for (kind, resource, others) in [
-        (ResourceType::Cluster, "the cluster", "all other users, and even the brokers"),
-        (ResourceType::Topic, "all topics ('*')", "the clients of every topic"),
-        (ResourceType::Group, "all groups ('*')", "the consumers of every group"),
+        (
+            ResourceType::Cluster,
+            "the cluster",
+            "all other users, and even the brokers",
+        ),
+        (
+            ResourceType::Topic,
+            "all topics ('*')",
+            "the clients of every topic",
+        ),
+        (
+            ResourceType::Group,
+            "all groups ('*')",
+            "the consumers of every group",
+        ),
     ] {
         if !safe.contains(&AclResource::all(kind)) {
             text.push_str(&format!(
-                "# Do not add an ACL for {resource}. There is none yet, and {user} may already do everything.\n\
+                "# Do not add an ACL for {resource}. There is none yet, and {user} may already \
+                 do everything.\n\
                  # The first one can lock out {others} (allow.everyone.if.no.acl.found).\n"
             ));
         }
     }
     if !text.is_empty() {
         text.push_str(
-            "# Run this command again when somebody has added ACLs for the cluster, or for more topics or groups.\n\
-             # To restrict access, first create ACLs for the brokers and for all clients.\n\n",
+            "# Run this command again when somebody has added ACLs for the cluster, or for more \
+             topics or groups.\n\
+             # To restrict access, first create ACLs for the brokers and for all clients.\n\
+             \n",
         );
     }
     text
 }
 
 fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
-    let AclResource { kind, is_prefix, name } = grant.resource;
+    let AclResource {
+        kind,
+        is_prefix,
+        name,
+    } = grant.resource;
     let resource = match kind {
         ResourceType::Cluster => "--cluster".to_owned(),
-        _ if *is_prefix => format!("--{kind} {} --resource-pattern-type prefixed", shell_word(name)),
+        _ if *is_prefix => format!(
+            "--{kind} {} --resource-pattern-type prefixed",
+            shell_word(name)
+        ),
         _ => format!("--{kind} {}", shell_word(name)),
     };
-    let operations: String = grant.operations.iter().map(|name| format!(" --operation {name}")).collect();
+    let operations: String = grant
+        .operations
+        .iter()
+        .map(|name| format!(" --operation {name}"))
+        .collect();
     format!(
         "kafka-acls.sh --bootstrap-server {bootstrap} --command-config admin.properties \\\n  \
          --add --allow-principal {} {resource}{operations}\n",
@@ -116,25 +160,51 @@ fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
 }
 
 fn strimzi_acl(grant: &Grant<'_>) -> String {
-    let AclResource { kind, is_prefix, name } = grant.resource;
+    let AclResource {
+        kind,
+        is_prefix,
+        name,
+    } = grant.resource;
     let resource = match kind {
         ResourceType::Cluster => "type: cluster".to_owned(),
         _ if *is_prefix => format!("type: {kind}, name: {name:?}, patternType: prefix"),
         _ => format!("type: {kind}, name: {name:?}, patternType: literal"),
     };
-    format!("      - resource: {{ {resource} }}\n        operations: [{}]\n", grant.operations.join(", "))
+    format!(
+        "      - resource: {{ {resource} }}\n        operations: [{}]\n",
+        grant.operations.join(", ")
+    )
 }
 
-/// Returns the name of the `KafkaUser` for this principal. For certificates, Strimzi puts the name into the common name.
+/// Returns the name of the `KafkaUser` for this principal. For certificates, Strimzi puts the name
+/// into the common name.
 ///
-/// Kubernetes accepts only lower-case letters, digits, `-` and `.`, and each part between dots needs a letter or digit at
-/// both ends.
+/// Kubernetes accepts only lower-case letters, digits, `-` and `.`, and each part between dots
+/// needs a letter or digit at both ends.
 fn strimzi_name(principal: &str) -> String {
-    let user = principal.strip_prefix("User:").filter(|_| principal != ANONYMOUS).unwrap_or_default();
-    let name = user.split(',').find_map(|part| part.trim().strip_prefix("CN=")).unwrap_or(user).to_lowercase();
-    let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.', "-");
-    let parts: Vec<&str> = name.split('.').map(|part| part.trim_matches('-')).filter(|part| !part.is_empty()).collect();
-    if parts.is_empty() { "tanist".to_owned() } else { parts.join(".") }
+    let user = principal
+        .strip_prefix("User:")
+        .filter(|_| principal != ANONYMOUS)
+        .unwrap_or_default();
+    let name = user
+        .split(',')
+        .find_map(|part| part.trim().strip_prefix("CN="))
+        .unwrap_or(user)
+        .to_lowercase();
+    let name = name.replace(
+        |letter: char| !letter.is_ascii_alphanumeric() && letter != '.',
+        "-",
+    );
+    let parts: Vec<&str> = name
+        .split('.')
+        .map(|part| part.trim_matches('-'))
+        .filter(|part| !part.is_empty())
+        .collect();
+    if parts.is_empty() {
+        "tanist".to_owned()
+    } else {
+        parts.join(".")
+    }
 }
 
 #[cfg(test)]
@@ -145,15 +215,26 @@ mod tests {
 
     /// Returns the text for a cluster on which new ACLs take no access from other users.
     fn closed_cluster(mode: Mode) -> String {
-        let safe =
-            BTreeSet::from([ResourceType::Cluster, ResourceType::Topic, ResourceType::Group].map(AclResource::all));
+        let safe = BTreeSet::from(
+            [
+                ResourceType::Cluster,
+                ResourceType::Topic,
+                ResourceType::Group,
+            ]
+            .map(AclResource::all),
+        );
         acls("kafka-1:9092", "User:tanist", mode, &safe)
     }
 
     #[test]
     fn acls_that_could_lock_out_others_are_not_printed() {
         let open = |safe: &[AclResource]| {
-            acls("kafka-1:9092", "User:tanist", Mode::Auto, &safe.iter().cloned().collect::<BTreeSet<_>>())
+            acls(
+                "kafka-1:9092",
+                "User:tanist",
+                Mode::Auto,
+                &safe.iter().cloned().collect::<BTreeSet<_>>(),
+            )
         };
         expect![[r#"
             # Do not add an ACL for the cluster. There is none yet, and User:tanist may already do everything.
@@ -167,7 +248,11 @@ mod tests {
 
         "#]]
         .assert_eq(&open(&[]));
-        let topic = |name: &str, is_prefix| AclResource { kind: ResourceType::Topic, is_prefix, name: name.to_owned() };
+        let topic = |name: &str, is_prefix| AclResource {
+            kind: ResourceType::Topic,
+            is_prefix,
+            name: name.to_owned(),
+        };
         expect![[r##"
             # Do not add an ACL for all topics ('*'). There is none yet, and User:tanist may already do everything.
             # The first one can lock out the clients of every topic (allow.everyone.if.no.acl.found).
@@ -268,7 +353,10 @@ mod tests {
         "##]]
         .assert_eq(&closed_cluster(Mode::Observe));
         let all = closed_cluster(Mode::Auto);
-        let optional: Vec<&str> = all.lines().skip_while(|line| !line.contains("tanist change")).collect();
+        let optional: Vec<&str> = all
+            .lines()
+            .skip_while(|line| !line.contains("tanist change"))
+            .collect();
         expect![[r##"
             # Recommended: `tanist change` and the repair of lost replicas need these.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
@@ -310,7 +398,10 @@ mod tests {
     fn kafka_user_has_a_name_that_kubernetes_accepts() {
         let cases = [
             ("User:CN=tanist,O=Acme", "tanist"),
-            ("User:O=Acme, CN=tanist-1.example.com", "tanist-1.example.com"),
+            (
+                "User:O=Acme, CN=tanist-1.example.com",
+                "tanist-1.example.com",
+            ),
             ("User:Tanist_EU-", "tanist-eu"),
             ("User:.-", "tanist"),
             (ANONYMOUS, "tanist"),

@@ -1,4 +1,5 @@
-//! `tanist advise`: the changes that help most, each with its effect, its cost and the command that proposes it.
+//! `tanist advise`: the changes that help most, each with its effect, its cost and the command that
+//! proposes it.
 
 use super::Style;
 use super::changes::{copy_costs, labelled, refusal_text};
@@ -15,27 +16,46 @@ use tanist_model::topic_setting::MIN_ISR;
 
 pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
-    text.extend(view.urgent.iter().map(|risk| wrap(&text!("SOON: {}", risk_text(risk)), style)));
+    text.extend(
+        view.urgent
+            .iter()
+            .map(|risk| wrap(&text!("SOON: {}", risk_text(risk)), style)),
+    );
     let is_first = view.impacts.is_empty() && view.urgent.is_empty();
     text += match (view.advice.is_empty(), &view.unchecked) {
         (false, _) if !is_first => "When this is solved, these changes would help most:\n",
         (true, _) if !is_first => "",
-        (false, _) => "This would help most. Begin with the first, and ask again when it is done.\n",
-        (true, None) => {
-            "Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.\n"
+        (false, _) => {
+            "This would help most. Begin with the first, and ask again when it is done.\n"
         }
-        (true, Some(_)) => "Nothing to advise for now: the topics have enough replicas and safe settings.\n",
+        (true, None) => {
+            "Nothing to advise: the load is spread evenly, and the topics have enough replicas \
+             and safe settings.\n"
+        }
+        (true, Some(_)) => {
+            "Nothing to advise for now: the topics have enough replicas and safe settings.\n"
+        }
     };
     for (number, one) in (1..).zip(&view.advice) {
-        text.push(&text!("\n{}", wrap(&format!("{number}. {}", problem(&one.problem)), style)));
+        text.push(&text!(
+            "\n{}",
+            wrap(&format!("{number}. {}", problem(&one.problem)), style)
+        ));
         text.push(&labelled(rows(one), style));
     }
-    let more = (0 < view.more_topics)
-        .then(|| format!("Not shown: {} with such problems.", count_text(view.more_topics, "more topic")));
+    let more = (0 < view.more_topics).then(|| {
+        format!(
+            "Not shown: {} with such problems.",
+            count_text(view.more_topics, "more topic")
+        )
+    });
     let unchecked = view.unchecked.as_ref().map(|why| match why {
         UncheckedLoad::BrokersDown(brokers) => {
             let verb = if brokers.len() == 1 { "is" } else { "are" };
-            format!("Tanist does not judge the load of the brokers while {} {verb} down.", join_and(brokers))
+            format!(
+                "Tanist does not judge the load of the brokers while {} {verb} down.",
+                join_and(brokers)
+            )
         }
     });
     for line in [more, unchecked].into_iter().flatten() {
@@ -44,24 +64,40 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
     text
 }
 
-/// Says what is wrong, and what the change would achieve. If there is no possible change, says why, or what else helps.
+/// Says what is wrong, and what the change would achieve. If there is no possible change, says why,
+/// or what else helps.
 pub fn advice_text(advice: &Advice) -> Text {
     let more: Option<Text> = match &advice.remedy {
-        Remedy::Change { .. } => effect(&advice.problem).map(|effect| text!("After the change, {effect}.")),
-        Remedy::Refused { refusal, .. } => {
-            Some(text!("The change that helps is not possible now. {}", refusal_text(refusal)))
+        Remedy::Change { .. } => {
+            effect(&advice.problem).map(|effect| text!("After the change, {effect}."))
         }
-        Remedy::LongerTimeout { .. } | Remedy::Producers => rows(advice).into_iter().next().map(|(_, helps)| helps),
+        Remedy::Refused { refusal, .. } => Some(text!(
+            "The change that helps is not possible now. {}",
+            refusal_text(refusal)
+        )),
+        Remedy::LongerTimeout { .. } | Remedy::Producers => {
+            rows(advice).into_iter().next().map(|(_, helps)| helps)
+        }
     };
     text!("{} {}", problem(&advice.problem), more.unwrap_or_default())
 }
 
 fn problem(problem: &Problem) -> String {
     match problem {
-        Problem::UnevenLoad { goal, before_percent, .. } => {
-            format!("One broker has {before_percent} % of the mean {}.", load(*goal))
+        Problem::UnevenLoad {
+            goal,
+            before_percent,
+            ..
+        } => {
+            format!(
+                "One broker has {before_percent} % of the mean {}.",
+                load(*goal)
+            )
         }
-        Problem::SharedRack { partitions, one_rack } => {
+        Problem::SharedRack {
+            partitions,
+            one_rack,
+        } => {
             let have = if *partitions == 1 { "has" } else { "have" };
             let worst = if *one_rack == 0 {
                 String::new()
@@ -73,18 +109,34 @@ fn problem(problem: &Problem) -> String {
                 count_text(*partitions, "partition")
             )
         }
-        Problem::FewReplicas { topic, partitions, replicas: 1, .. } => format!(
-            "{} of {} {} only one replica. If its broker fails, clients can neither write nor read.",
+        Problem::FewReplicas {
+            topic,
+            partitions,
+            replicas: 1,
+            ..
+        } => format!(
+            "{} of {} {} only one replica. If its broker fails, clients can neither write nor \
+             read.",
             count_text(*partitions, "partition"),
             topic.text(),
             if *partitions == 1 { "has" } else { "have" }
         ),
-        Problem::FewReplicas { topic, replicas, failures_before: 0, .. } => format!(
-            "{} refuses writes with acks=all whenever one of its brokers fails or restarts, because all of \
-             its {replicas} replicas must be in sync (min.insync.replicas).",
+        Problem::FewReplicas {
+            topic,
+            replicas,
+            failures_before: 0,
+            ..
+        } => format!(
+            "{} refuses writes with acks=all whenever one of its brokers fails or restarts, \
+             because all of its {replicas} replicas must be in sync (min.insync.replicas).",
             topic.text()
         ),
-        Problem::FewReplicas { topic, partitions, replicas, .. } => format!(
+        Problem::FewReplicas {
+            topic,
+            partitions,
+            replicas,
+            ..
+        } => format!(
             "{} of {} {} only {replicas} replicas.",
             count_text(*partitions, "partition"),
             topic.text(),
@@ -96,17 +148,22 @@ fn problem(problem: &Problem) -> String {
             topic.text()
         ),
         Problem::OneConfirmation { topic, replicas } => format!(
-            "A write to {} counts as safe when one of {replicas} replicas has it. If its disk fails, the record is lost \
-             (min.insync.replicas=1).",
+            "A write to {} counts as safe when one of {replicas} replicas has it. If its disk \
+             fails, the record is lost (min.insync.replicas=1).",
             topic.text()
         ),
-        Problem::ShortTimeout { timeout, brokers, times } => {
+        Problem::ShortTimeout {
+            timeout,
+            brokers,
+            times,
+        } => {
             let what = match timeout {
                 KafkaTimeout::BrokerSession => "Kafka fenced",
                 KafkaTimeout::ReplicaLag => "Kafka removed replicas from the ISR on",
             };
             format!(
-                "{what} {} {times} times in the last 7 days, and each time the broker continued soon, without a restart.",
+                "{what} {} {times} times in the last 7 days, and each time the broker continued \
+                 soon, without a restart.",
                 join_and(brokers)
             )
         }
@@ -139,30 +196,47 @@ fn load(goal: Goal) -> &'static str {
 
 fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
     match &advice.remedy {
-        Remedy::Change { request, risk, preview } => {
-            let costs = if *risk == Risk::Costly { copy_costs(preview) } else { vec!["copies no data".to_owned()] };
-            let mut rows: Vec<(&str, Text)> =
-                effect(&advice.problem).map(|effect| ("effect", effect.into())).into_iter().collect();
+        Remedy::Change {
+            request,
+            risk,
+            preview,
+        } => {
+            let costs = if *risk == Risk::Costly {
+                copy_costs(preview)
+            } else {
+                vec!["copies no data".to_owned()]
+            };
+            let mut rows: Vec<(&str, Text)> = effect(&advice.problem)
+                .map(|effect| ("effect", effect.into()))
+                .into_iter()
+                .collect();
             rows.extend(costs.into_iter().map(|line| ("costs", line.into())));
             rows.push(("risk", change_risk(&advice.problem, request, *risk).into()));
             rows.push(("start", actions::change(request)));
             rows
         }
         Remedy::Refused { request, refusal } => {
-            vec![("helps", actions::change(request)), ("blocked", refusal_text(refusal))]
+            vec![
+                ("helps", actions::change(request)),
+                ("blocked", refusal_text(refusal)),
+            ]
         }
         Remedy::LongerTimeout { timeout, raise_by } => {
             let (on, risk) = match timeout {
                 KafkaTimeout::BrokerSession => ("controllers", "Kafka notices dead brokers later."),
-                KafkaTimeout::ReplicaLag => ("brokers", "Writes with acks=all wait longer for a follower that hangs."),
+                KafkaTimeout::ReplicaLag => (
+                    "brokers",
+                    "Writes with acks=all wait longer for a follower that hangs.",
+                ),
             };
             let (name, raise_by) = (timeout.name(), duration_text(*raise_by));
             vec![
                 (
                     "helps",
                     text!(
-                        "First look for the cause of the pauses, such as garbage collection or slow disks. If they are \
-                         normal, raise {name} by {raise_by} in the files of all {on}, and restart these one after the other."
+                        "First look for the cause of the pauses, such as garbage collection or \
+                         slow disks. If they are normal, raise {name} by {raise_by} in the files \
+                         of all {on}, and restart these one after the other."
                     ),
                 ),
                 ("risk", risk.into()),
@@ -170,8 +244,8 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
         }
         Remedy::Producers => vec![(
             "helps",
-            "Only the producers can change this, with keys that spread the records better. Moving the partitions does \
-             not help."
+            "Only the producers can change this, with keys that spread the records better. \
+             Moving the partitions does not help."
                 .into(),
         )],
     }
@@ -179,20 +253,33 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
 
 fn effect(problem: &Problem) -> Option<String> {
     match problem {
-        Problem::UnevenLoad { before_percent, after_percent, .. } => {
-            Some(format!("the highest load of a broker is then {after_percent} % of the mean (now {before_percent} %)"))
-        }
-        Problem::SharedRack { partitions, .. } => {
-            Some(format!("{} will be in more racks than now", count_text(*partitions, "partition")))
-        }
-        Problem::FewReplicas { failures_before, failures_after, .. } => Some(format!(
+        Problem::UnevenLoad {
+            before_percent,
+            after_percent,
+            ..
+        } => Some(format!(
+            "the highest load of a broker is then {after_percent} % of the mean (now \
+             {before_percent} %)"
+        )),
+        Problem::SharedRack { partitions, .. } => Some(format!(
+            "{} will be in more racks than now",
+            count_text(*partitions, "partition")
+        )),
+        Problem::FewReplicas {
+            failures_before,
+            failures_after,
+            ..
+        } => Some(format!(
             "writes with acks=all survive {} (now {failures_before})",
             count_text(*failures_after, "failed broker")
         )),
-        Problem::UncleanElections { partitions, .. } => {
-            Some(format!("{} no longer lose records in this way", count_text(*partitions, "partition")))
+        Problem::UncleanElections { partitions, .. } => Some(format!(
+            "{} no longer lose records in this way",
+            count_text(*partitions, "partition")
+        )),
+        Problem::OneConfirmation { .. } => {
+            Some("two replicas confirm each write with acks=all".to_owned())
         }
-        Problem::OneConfirmation { .. } => Some("two replicas confirm each write with acks=all".to_owned()),
         Problem::ShortTimeout { .. } | Problem::HotPartitions { .. } => None,
     }
 }
@@ -203,13 +290,18 @@ fn change_risk(problem: &Problem, request: &ChangeRequest, risk: Risk) -> &'stat
             "If only one replica is in sync, writes with acks=all are refused instead."
         }
         (ChangeRequest::Setting { name, .. }, Risk::None | Risk::Reversible) if name == MIN_ISR => {
-            "Fewer replicas confirm each write, so two failures at once are more likely to lose records."
+            "Fewer replicas confirm each write, so two failures at once are more likely to lose \
+             records."
         }
         (ChangeRequest::Setting { .. }, Risk::None | Risk::Reversible) => {
             "If no replica in sync is left, clients wait until one of them is back."
         }
-        (_, Risk::None | Risk::Reversible) => "low: clients reconnect to the new leaders, and an undo takes seconds",
-        (_, Risk::Costly) => "medium: copying uses the network and the disks, and an undo may copy data again",
+        (_, Risk::None | Risk::Reversible) => {
+            "low: clients reconnect to the new leaders, and an undo takes seconds"
+        }
+        (_, Risk::Costly) => {
+            "medium: copying uses the network and the disks, and an undo may copy data again"
+        }
         (_, Risk::DataLoss) => "high: records can be lost",
     }
 }
@@ -226,19 +318,36 @@ mod tests {
 
     fn few_replicas(replicas: u16, failures_before: u16) -> Problem {
         let topic = "orders".parse().unwrap();
-        Problem::FewReplicas { topic, partitions: 12, replicas, failures_before, failures_after: 1 }
+        Problem::FewReplicas {
+            topic,
+            partitions: 12,
+            replicas,
+            failures_before,
+            failures_after: 1,
+        }
     }
 
     fn replicas(count: u16) -> ChangeRequest {
-        ChangeRequest::Replicas { topic: "orders".parse().unwrap(), count, internal: false }
+        ChangeRequest::Replicas {
+            topic: "orders".parse().unwrap(),
+            count,
+            internal: false,
+        }
     }
 
     #[test]
     fn advice_shows_effect_cost_risk_and_command() {
         let leaders = Advice {
-            problem: Problem::UnevenLoad { goal: Goal::Leaders, before_percent: 210, after_percent: 104 },
+            problem: Problem::UnevenLoad {
+                goal: Goal::Leaders,
+                before_percent: 210,
+                after_percent: 104,
+            },
             remedy: Remedy::Change {
-                request: ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None },
+                request: ChangeRequest::Balance {
+                    what: BalanceGoal::Leaders,
+                    bytes_max: None,
+                },
                 risk: Risk::Reversible,
                 preview: ChangePreview::default(),
             },
@@ -251,21 +360,54 @@ mod tests {
         };
         let more = Advice {
             problem: few_replicas(1, 0),
-            remedy: Remedy::Change { request: replicas(3), risk: Risk::Costly, preview },
+            remedy: Remedy::Change {
+                request: replicas(3),
+                risk: Risk::Costly,
+                preview,
+            },
         };
         let (topic, excluded) = ("orders".to_owned(), ExcludedBrokers::default());
-        let refusal = ChangeRefusal::TooFewBrokers { topic, needed: 3, available: 2, excluded, nearest: None };
-        let blocked = Advice { problem: few_replicas(2, 0), remedy: Remedy::Refused { request: replicas(3), refusal } };
-        let partitions =
-            vec![HotPartition { topic: "clicks".to_owned(), number: 3, goal: Goal::BytesIn, percent: 240 }];
-        let hot = Advice { problem: Problem::HotPartitions { partitions }, remedy: Remedy::Producers };
+        let refusal = ChangeRefusal::TooFewBrokers {
+            topic,
+            needed: 3,
+            available: 2,
+            excluded,
+            nearest: None,
+        };
+        let blocked = Advice {
+            problem: few_replicas(2, 0),
+            remedy: Remedy::Refused {
+                request: replicas(3),
+                refusal,
+            },
+        };
+        let partitions = vec![HotPartition {
+            topic: "clicks".to_owned(),
+            number: 3,
+            goal: Goal::BytesIn,
+            percent: 240,
+        }];
+        let hot = Advice {
+            problem: Problem::HotPartitions { partitions },
+            remedy: Remedy::Producers,
+        };
         let timeout = KafkaTimeout::BrokerSession;
         let pauses = Advice {
-            problem: Problem::ShortTimeout { timeout, brokers: [2, 3].map(BrokerId).into(), times: 5 },
-            remedy: Remedy::LongerTimeout { timeout, raise_by: Duration::from_secs(6) },
+            problem: Problem::ShortTimeout {
+                timeout,
+                brokers: [2, 3].map(BrokerId).into(),
+                times: 5,
+            },
+            remedy: Remedy::LongerTimeout {
+                timeout,
+                raise_by: Duration::from_secs(6),
+            },
         };
-        let view =
-            AdviceView { advice: vec![leaders, more, blocked, hot, pauses], more_topics: 7, ..AdviceView::default() };
+        let view = AdviceView {
+            advice: vec![leaders, more, blocked, hot, pauses],
+            more_topics: 7,
+            ..AdviceView::default()
+        };
         expect![[r#"
             This would help most. Begin with the first, and ask again when it is done.
 
@@ -309,8 +451,13 @@ mod tests {
     fn healthy_cluster_gets_no_advice() {
         let view = AdviceView::default();
         let down = UncheckedLoad::BrokersDown([BrokerId(3)].into());
-        let waiting = AdviceView { unchecked: Some(down), ..view.clone() };
-        let text = [view, waiting].map(|view| advice(&view, Style::plain(100)).plain()).join("\n");
+        let waiting = AdviceView {
+            unchecked: Some(down),
+            ..view.clone()
+        };
+        let text = [view, waiting]
+            .map(|view| advice(&view, Style::plain(100)).plain())
+            .join("\n");
         expect![[r#"
             Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.
 

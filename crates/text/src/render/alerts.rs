@@ -1,5 +1,5 @@
-//! The texts of alerts. The reader was perhaps just woken: the title says what happened and to which brokers or
-//! partitions. The details say what Tanist does and what the reader should do.
+//! The texts of alerts. The reader was perhaps just woken: the title says what happened and to
+//! which brokers or partitions. The details say what Tanist does and what the reader should do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,8 +30,8 @@ use super::Style;
 use super::change_effect::worse_text;
 use super::change_status::why_stopped;
 use super::formatting::{
-    TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, full_sentence, join_and, utc_text,
-    wrap,
+    TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, full_sentence,
+    join_and, utc_text, wrap,
 };
 use super::probe_errors::{probe_error_name, remedy};
 use super::restart::stop_text;
@@ -52,12 +52,12 @@ const NAMED_INCIDENTS_MAX: usize = 3;
 
 const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
 
-const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the \
-                            broker's GC log, then the disks and the CPU of its host.";
+const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check \
+                            the broker's GC log, then the disks and the CPU of its host.";
 
 /// Why followers do not copy from a leader that works.
-const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the leader has changed, \
-                                  restart the brokers that still use the old one.";
+const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the leader has changed, restart \
+                                  the brokers that still use the old one.";
 
 /// The title and the details of an alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +131,8 @@ pub struct AffectedPartitions {
     pub leader_unreachable: usize,
 }
 
-/// Followers that work but do not copy from these leaders. If one of the two sets is empty, the other one is the reason.
+/// Followers that work but do not copy from these leaders. If one of the two sets is empty, the
+/// other one is the reason.
 #[derive(Debug, Default)]
 pub struct StuckFollowers {
     pub followers: BTreeSet<BrokerId>,
@@ -162,61 +163,130 @@ pub enum Response<'a> {
 
 impl AlertText {
     pub fn new(title: impl Into<Text>, details: Vec<Text>) -> Self {
-        Self { title: title.into(), details, is_about_partitions: false, is_over: false }
+        Self {
+            title: title.into(),
+            details,
+            is_about_partitions: false,
+            is_over: false,
+        }
     }
 
     fn about_partitions(self) -> Self {
-        Self { is_about_partitions: true, ..self }
+        Self {
+            is_about_partitions: true,
+            ..self
+        }
     }
 
     /// Returns the text of an alert that was sent.
     pub fn of(alert: &Notification) -> Self {
-        let mut lines = Text::from_lines([&alert.title].into_iter().chain(&alert.details), &alert.actions).into_iter();
+        let mut lines = Text::from_lines(
+            [&alert.title].into_iter().chain(&alert.details),
+            &alert.actions,
+        )
+        .into_iter();
         let title = lines.next().unwrap_or_default();
-        Self { title, details: lines.collect(), is_about_partitions: alert.is_about_partitions, is_over: alert.is_over }
+        Self {
+            title,
+            details: lines.collect(),
+            is_about_partitions: alert.is_about_partitions,
+            is_over: alert.is_over,
+        }
     }
 
     /// Returns the alert with this text.
     pub fn written_into(self, alert: Notification) -> Notification {
-        let Self { title, details, is_about_partitions, is_over } = self;
+        let Self {
+            title,
+            details,
+            is_about_partitions,
+            is_over,
+        } = self;
         let (lines, actions) = Text::to_lines(&[vec![title], details].concat());
         let mut lines = lines.into_iter();
         let title = lines.next().unwrap_or_default();
-        Notification { title, details: lines.collect(), actions, is_about_partitions, is_over, ..alert }
+        Notification {
+            title,
+            details: lines.collect(),
+            actions,
+            is_about_partitions,
+            is_over,
+            ..alert
+        }
     }
 }
 
-/// Describes a change after which something is worse. `undo` is the change with which Tanist undoes it.
-pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect, undo: Option<ChangeId>) -> AlertText {
+/// Describes a change after which something is worse. `undo` is the change with which Tanist undoes
+/// it.
+pub fn harmful_change(
+    change: ChangeId,
+    plan: &ChangePlan,
+    effect: &ChangeEffect,
+    undo: Option<ChangeId>,
+) -> AlertText {
     let next: Text = match undo {
         Some(undo) => text!("Tanist undoes it with {undo}, because that copies no data."),
         None if plan.can_undo() => {
-            text!("To restore what it has replaced: {}", actions::change(&ChangeRequest::Undo { change }))
+            text!(
+                "To restore what it has replaced: {}",
+                actions::change(&ChangeRequest::Undo { change })
+            )
         }
-        None => text!("It cannot be undone. To see which partitions are in trouble: {}", actions::partitions(None)),
+        None => text!(
+            "It cannot be undone. To see which partitions are in trouble: {}",
+            actions::partitions(None)
+        ),
     };
     let details = vec![next, text!("Details: {}", actions::show_change(change))];
-    AlertText::new(format!("{change} has made things worse: {}", worse_text(effect)), details)
+    AlertText::new(
+        format!("{change} has made things worse: {}", worse_text(effect)),
+        details,
+    )
 }
 
 /// Describes an approved change that has ended too early.
-pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeRequest) -> AlertText {
-    let is_refused = matches!(status, ChangeStatus::Failed { refusal: Some(_), .. });
-    let next = if is_refused { "Correct this, then request it again" } else { "Request it again" };
-    let details =
-        vec![text!("{next}: {}", actions::change(request)), text!("Details: {}", actions::show_change(change))];
-    AlertText::new(text!("{change} has stopped: {}", why_stopped(status)), details)
+pub fn stopped_change(
+    change: ChangeId,
+    status: &ChangeStatus,
+    request: &ChangeRequest,
+) -> AlertText {
+    let is_refused = matches!(
+        status,
+        ChangeStatus::Failed {
+            refusal: Some(_),
+            ..
+        }
+    );
+    let next = if is_refused {
+        "Correct this, then request it again"
+    } else {
+        "Request it again"
+    };
+    let details = vec![
+        text!("{next}: {}", actions::change(request)),
+        text!("Details: {}", actions::show_change(change)),
+    ];
+    AlertText::new(
+        text!("{change} has stopped: {}", why_stopped(status)),
+        details,
+    )
 }
 
 /// Describes a failover that has broken a house rule. `broker` is the one that has failed.
 pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> AlertText {
-    let mut details: Vec<Text> = super::review_lines(review).into_iter().map(Text::from).collect();
+    let mut details: Vec<Text> = super::review_lines(review)
+        .into_iter()
+        .map(Text::from)
+        .collect();
     details.push(text!(
-        "A failover never waits for a rule. The leadership returns when {broker} is healthy. To keep a broker from ever taking \
-         over, use the setting score.promotion."
+        "A failover never waits for a rule. The leadership returns when {broker} is healthy. To \
+         keep a broker from ever taking over, use the setting score.promotion."
     ));
     details.push(text!("Details: {}", actions::why(incident)));
-    AlertText::new(format!("the failover of {broker} has broken a house rule"), details)
+    AlertText::new(
+        format!("the failover of {broker} has broken a house rule"),
+        details,
+    )
 }
 
 pub fn stopped_restart(why: &RestartStop) -> AlertText {
@@ -224,7 +294,10 @@ pub fn stopped_restart(why: &RestartStop) -> AlertText {
         "To see which brokers are left, and how to go on or give up: {}",
         actions::command("tanist restart status")
     );
-    AlertText::new("the rolling restart has stopped".to_owned(), vec![stop_text(why).map_start(capitalized), next])
+    AlertText::new(
+        "the rolling restart has stopped".to_owned(),
+        vec![stop_text(why).map_start(capitalized), next],
+    )
 }
 
 /// Describes copies that a throttle delays too much.
@@ -240,14 +313,20 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
         bytes @ 0..1_000_000 => format!("{bytes} bytes/s"),
         bytes => format!("{}/s", bytes_text(bytes)),
     };
-    let rates = THROTTLE_RATES.map(|name| format!("{name}=50000000")).join(",");
+    let rates = THROTTLE_RATES
+        .map(|name| format!("{name}=50000000"))
+        .join(",");
     let set_rates = format!(
-        "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config {rates}"
+        "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers \
+         --entity-name BROKER --add-config {rates}"
     );
     AlertText::new(
         format!("copying {partitions} {takes}, because replication is limited to {limit}"),
         vec![
-            text!("Somebody has set this limit on {}.", join_and(&copies.brokers)),
+            text!(
+                "Somebody has set this limit on {}.",
+                join_and(&copies.brokers)
+            ),
             text!(
                 "Set a higher one in bytes per second, such as 50 MB/s, on each of them: {}",
                 actions::command(set_rates)
@@ -259,31 +338,64 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
 
 /// Describes failed brokers: first what clients notice, then the cause.
 pub fn outage(outage: &Outage<'_>) -> AlertText {
-    let down: Vec<&FailedBroker> = outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Down).collect();
-    let has_failed_over = down.iter().all(|failed| matches!(failed.response, Response::FailedOver { .. }));
+    let down: Vec<&FailedBroker> = outage
+        .brokers
+        .iter()
+        .filter(|broker| broker.recovery == Recovery::Down)
+        .collect();
+    let has_failed_over = down
+        .iter()
+        .all(|failed| matches!(failed.response, Response::FailedOver { .. }));
     let effect = effect(&outage.partitions, outage.topology);
-    let hung = down.iter().filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
+    let hung = down
+        .iter()
+        .filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(responses(outage, effect.is_some()));
-    let failed_trial = outage.brokers.iter().find(|failed| failed.response == Response::FailbackFailed);
-    let awaits_approval = outage.brokers.iter().any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
-    let pausing: Vec<&FailedBroker> =
-        outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Pausing).collect();
+    let failed_trial = outage
+        .brokers
+        .iter()
+        .find(|failed| failed.response == Response::FailbackFailed);
+    let awaits_approval = outage
+        .brokers
+        .iter()
+        .any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
+    let pausing: Vec<&FailedBroker> = outage
+        .brokers
+        .iter()
+        .filter(|broker| broker.recovery == Recovery::Pausing)
+        .collect();
     let cause = match (down.as_slice(), pausing.as_slice()) {
         ([], []) => match failed_trial {
             Some(FailedBroker { broker, .. }) => {
-                format!("{broker} cannot lead its partitions again, because other brokers do not copy from it")
+                format!(
+                    "{broker} cannot lead its partitions again, because other brokers do not \
+                     copy from it"
+                )
             }
             _ if awaits_approval && effect.is_none() => {
-                format!("{}, and a plan waits for approval", recovery_title(&outage.brokers))
+                format!(
+                    "{}, and a plan waits for approval",
+                    recovery_title(&outage.brokers)
+                )
             }
-            _ if effect.is_some() && outage.brokers.iter().all(|broker| broker.recovery == Recovery::InSync) => {
-                format!("{} had failed until a moment ago", join_and(outage.brokers.iter().map(|failed| failed.broker)))
+            _ if effect.is_some()
+                && outage
+                    .brokers
+                    .iter()
+                    .all(|broker| broker.recovery == Recovery::InSync) =>
+            {
+                format!(
+                    "{} had failed until a moment ago",
+                    join_and(outage.brokers.iter().map(|failed| failed.broker))
+                )
             }
             _ => recovery_title(&outage.brokers),
         },
-        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker)).title.plain(),
+        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
+            .title
+            .plain(),
         (down, _) => cause(down, outage.topology.brokers.len()),
     };
     let stuck = &outage.partitions.reassigning;
@@ -292,12 +404,25 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         Some(effect) => format!("{effect}: {cause}"),
         None if !stuck.is_empty() => {
             let them = if down.len() == 1 { "it" } else { "them" };
-            format!("{cause}, and the reassignment of {} waits for {them}", few_or_count(stuck, outage.topology))
+            format!(
+                "{cause}, and the reassignment of {} waits for {them}",
+                few_or_count(stuck, outage.topology)
+            )
         }
         None if has_failed_over && !down.is_empty() => {
             let result = match down.as_slice() {
-                [FailedBroker { kind: FindingKind::SlowFollower, .. }] => "writes no longer wait for it",
-                [FailedBroker { kind: FindingKind::FollowersCutOff, .. }] => "they have taken over",
+                [
+                    FailedBroker {
+                        kind: FindingKind::SlowFollower,
+                        ..
+                    },
+                ] => "writes no longer wait for it",
+                [
+                    FailedBroker {
+                        kind: FindingKind::FollowersCutOff,
+                        ..
+                    },
+                ] => "they have taken over",
                 _ => "other brokers have taken over",
             };
             format!("{cause}, and {result}")
@@ -306,24 +431,52 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     };
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(next_step(&down, &hung, outage));
-    let subjects = if down.is_empty() { outage.brokers.iter().collect() } else { down };
-    let links = subjects.iter().take(NAMED_INCIDENTS_MAX).map(|failed| text!("{}", actions::why(failed.incident)));
+    let subjects = if down.is_empty() {
+        outage.brokers.iter().collect()
+    } else {
+        down
+    };
+    let links = subjects
+        .iter()
+        .take(NAMED_INCIDENTS_MAX)
+        .map(|failed| text!("{}", actions::why(failed.incident)));
     details.push(text!("Details: {}", Text::join(links, "; ")));
-    AlertText { is_about_partitions, ..AlertText::new(title, details) }
+    AlertText {
+        is_about_partitions,
+        ..AlertText::new(title, details)
+    }
 }
 
 /// Says what clients notice, if they notice anything.
 fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String> {
-    let verb = |set: &PartitionSet, one: &'static str, several| if set.len() == 1 { one } else { several };
+    let verb =
+        |set: &PartitionSet, one: &'static str, several| if set.len() == 1 { one } else { several };
     if !partitions.offline.is_empty() {
         let set = &partitions.offline;
-        return Some(format!("{} {} no leader", few_or_count(set, topology), verb(set, "has", "have")));
+        return Some(format!(
+            "{} {} no leader",
+            few_or_count(set, topology),
+            verb(set, "has", "have")
+        ));
     }
     let (led, set) = (partitions.leader_unreachable, &partitions.under_min_isr);
-    let unreachable = (0 < led).then(|| format!("clients cannot reach the leader of {}", count_text(led, "partition")));
-    let refusing = (!set.is_empty())
-        .then(|| format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
-    unreachable.into_iter().chain(refusing).reduce(|unreachable, refusing| format!("{unreachable}, and {refusing}"))
+    let unreachable = (0 < led).then(|| {
+        format!(
+            "clients cannot reach the leader of {}",
+            count_text(led, "partition")
+        )
+    });
+    let refusing = (!set.is_empty()).then(|| {
+        format!(
+            "{} {} acks=all writes",
+            few_or_count(set, topology),
+            verb(set, "refuses", "refuse")
+        )
+    });
+    unreachable
+        .into_iter()
+        .chain(refusing)
+        .reduce(|unreachable, refusing| format!("{unreachable}, and {refusing}"))
 }
 
 /// Names the partitions if there are only a few.
@@ -332,12 +485,18 @@ fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> String {
         return count_text(partitions.len(), "partition");
     }
     let names = names_of(partitions, topology);
-    join_and(partitions.iter().map(|partition| names.partition(&partition)))
+    join_and(
+        partitions
+            .iter()
+            .map(|partition| names.partition(&partition)),
+    )
 }
 
 fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
     let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic).collect();
-    let named = topics.iter().filter_map(|id| Some((*id, topology.topics.get(id)?.name.clone())));
+    let named = topics
+        .iter()
+        .filter_map(|id| Some((*id, topology.topics.get(id)?.name.clone())));
     TopicNames::from_map(&named.collect::<BTreeMap<_, _>>())
 }
 
@@ -345,31 +504,50 @@ fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
 fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
     if let [broker] = failed {
         return match (broker.kind, broker.failures) {
-            (FindingKind::BrokerCrashed, 2..) => format!("{} has crashed {} times", broker.broker, broker.failures),
+            (FindingKind::BrokerCrashed, 2..) => {
+                format!("{} has crashed {} times", broker.broker, broker.failures)
+            }
             (FindingKind::BrokerUnresponsive | FindingKind::LeaderUnreachable, 2..) => {
-                format!("{} has stopped responding {} times", broker.broker, broker.failures)
+                format!(
+                    "{} has stopped responding {} times",
+                    broker.broker, broker.failures
+                )
             }
             _ => sentences::problem(broker.kind, broker.broker),
         };
     }
     let names = |matches: &dyn Fn(FindingKind) -> bool| {
-        join_and(failed.iter().filter(|broker| matches(broker.kind)).map(|broker| broker.broker))
+        join_and(
+            failed
+                .iter()
+                .filter(|broker| matches(broker.kind))
+                .map(|broker| broker.broker),
+        )
     };
     let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
     match failed.first() {
         _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
         // "Down" would be wrong for a broker that runs, and "problems" says too little.
         _ if failed.len() == 2 && failed.iter().any(|broker| broker.kind.is_gray()) => {
-            let problems: Vec<String> =
-                failed.iter().map(|broker| sentences::problem(broker.kind, broker.broker)).collect();
+            let problems: Vec<String> = failed
+                .iter()
+                .map(|broker| sentences::problem(broker.kind, broker.broker))
+                .collect();
             problems.join(", and ")
         }
         _ if 1 < down => format!("{} are down", names(&is_down)),
         _ if 0 < down => format!("{} is down", names(&is_down)),
         Some(first) if first.kind == FindingKind::Unknown => {
-            format!("the Tanist nodes cannot judge {}", names(&|kind| kind == FindingKind::Unknown))
+            format!(
+                "the Tanist nodes cannot judge {}",
+                names(&|kind| kind == FindingKind::Unknown)
+            )
         }
-        Some(_) if failed.iter().all(|broker| broker.kind == FindingKind::MetadataLagging) => {
+        Some(_)
+            if failed
+                .iter()
+                .all(|broker| broker.kind == FindingKind::MetadataLagging) =>
+        {
             format!("{} lag in the metadata log", names(&|_| true))
         }
         Some(_) | None => format!("{} have problems", names(&|_| true)),
@@ -377,40 +555,66 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
 }
 
 fn is_down(kind: FindingKind) -> bool {
-    kind.is_failure() || matches!(kind, FindingKind::BrokerShutDown | FindingKind::BrokerRecovering)
+    kind.is_failure()
+        || matches!(
+            kind,
+            FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+        )
 }
 
 /// Describes brokers that work at the moment, but keep pausing.
 pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     let names: Vec<BrokerId> = brokers.into_iter().collect();
     let keep = if names.len() == 1 { "keeps" } else { "keep" };
-    AlertText::new(format!("{} {keep} pausing for seconds", join_and(names)), vec![PAUSE_CAUSES.into()])
+    AlertText::new(
+        format!("{} {keep} pausing for seconds", join_and(names)),
+        vec![PAUSE_CAUSES.into()],
+    )
 }
 
-/// Describes brokers that answer, but slowly. The slowest takes this long. Faster brokers could lead for `to_demote`.
+/// Describes brokers that answer, but slowly. The slowest takes this long. Faster brokers could
+/// lead for `to_demote`.
 pub fn slow_brokers<'a>(
     brokers: impl IntoIterator<Item = &'a BrokerId>,
     response_time: Duration,
     to_demote: BTreeSet<BrokerId>,
 ) -> AlertText {
-    let title = format!("requests to {} take about {}", join_and(brokers), duration_text(response_time));
+    let title = format!(
+        "requests to {} take about {}",
+        join_and(brokers),
+        duration_text(response_time)
+    );
     let mut response = text!("Tanist does not replace them as leaders, because they still work.");
     if !to_demote.is_empty() {
-        let demote = actions::change(&ChangeRequest::Demote { brokers: to_demote, end: DemotionEnd::default() });
+        let demote = actions::change(&ChangeRequest::Demote {
+            brokers: to_demote,
+            end: DemotionEnd::default(),
+        });
         response += &text!(" To let faster brokers lead: {}", demote);
     }
     let details = vec![
         response,
-        "Check the CPUs and disks of their hosts, and the network between them and their clients.".into(),
+        "Check the CPUs and disks of their hosts, and the network between them and their clients."
+            .into(),
     ];
     AlertText::new(title, details)
 }
 
 fn recovery_title(brokers: &[FailedBroker]) -> String {
     let names: Vec<BrokerId> = brokers.iter().map(|broker| broker.broker).collect();
-    if brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
-        let (is, its) = if brokers.len() == 1 { ("is", "its") } else { ("are", "their") };
-        format!("{} {is} back, but not all of {its} replicas are in sync yet", join_and(names))
+    if brokers
+        .iter()
+        .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
+        let (is, its) = if brokers.len() == 1 {
+            ("is", "its")
+        } else {
+            ("are", "their")
+        };
+        format!(
+            "{} {is} back, but not all of {its} replicas are in sync yet",
+            join_and(names)
+        )
     } else {
         in_sync_title(&names)
     }
@@ -422,18 +626,28 @@ fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>)
         let copies = join_and(&partitions.last_copies);
         let start = sentences::start_or_restart(&partitions.last_copies, hung);
         details.push(match partitions.last_copies.len() {
-            0 => "Kafka knows no broker with a complete copy. Bring back all brokers that are down.".into(),
-            1 => text!("Only {copies} has a complete copy. {start} first, and do not replace its disks."),
-            _ => text!("Only {copies} have complete copies. {start} first, and do not replace their disks."),
+            0 => {
+                "Kafka knows no broker with a complete copy. Bring back all brokers that are down."
+                    .into()
+            }
+            1 => text!(
+                "Only {copies} has a complete copy. {start} first, and do not replace its disks."
+            ),
+            _ => text!(
+                "Only {copies} have complete copies. {start} first, and do not replace their disks."
+            ),
         });
     }
     if !partitions.under_min_isr.is_empty() {
-        details.push("More replicas must copy their records before writes with acks=all work again.".into());
+        details.push(
+            "More replicas must copy their records before writes with acks=all work again.".into(),
+        );
     }
     details
 }
 
-/// Says for each broker what Tanist does about it. If there are several, each sentence begins with those that it is about.
+/// Says for each broker what Tanist does about it. If there are several, each sentence begins with
+/// those that it is about.
 fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
     let mut sentences: Vec<(Text, Vec<BrokerId>)> = Vec::new();
     for failed in &outage.brokers {
@@ -442,10 +656,21 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
         if is_old_news {
             continue;
         }
-        let Some(sentence) = response(failed, outage.topology) else { continue };
+        let Some(sentence) = response(failed, outage.topology) else {
+            continue;
+        };
         // "Its 2 partitions" is not true of two brokers together.
-        let has_own_count = matches!(failed.response, Response::FailedOver { partitions: 1.., .. });
-        match sentences.iter_mut().find(|(known, _)| *known == sentence && !has_own_count) {
+        let has_own_count = matches!(
+            failed.response,
+            Response::FailedOver {
+                partitions: 1..,
+                ..
+            }
+        );
+        match sentences
+            .iter_mut()
+            .find(|(known, _)| *known == sentence && !has_own_count)
+        {
             Some((_, brokers)) => brokers.push(failed.broker),
             None => sentences.push((sentence, vec![failed.broker])),
         }
@@ -453,38 +678,50 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
 
     sentences
         .into_iter()
-        .map(
-            |(sentence, brokers)| {
-                if outage.brokers.len() == 1 { sentence } else { text!("{}: {}", join_and(brokers), sentence) }
-            },
-        )
+        .map(|(sentence, brokers)| {
+            if outage.brokers.len() == 1 {
+                sentence
+            } else {
+                text!("{}: {}", join_and(brokers), sentence)
+            }
+        })
         .collect()
 }
 
 fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
     Some(match &failed.response {
         Response::None => return None,
-        Response::FailedOver { partitions: 0, after } => {
+        Response::FailedOver {
+            partitions: 0,
+            after,
+        } => {
             text!("The failover took {}.", duration_text(*after))
         }
         Response::FailedOver { partitions, after } => {
-            text!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))
+            text!(
+                "Its {} had new leaders after {}.",
+                count_text(*partitions, "partition"),
+                duration_text(*after)
+            )
         }
         Response::AwaitsApproval(plan, records @ 1..) => text!(
-            "Producers with acks=1 still write to {}. Another leader would delete at least {}, and more every second. A plan \
-             waits for your approval: {}",
+            "Producers with acks=1 still write to {}. Another leader would delete at least {}, \
+             and more every second. A plan waits for your approval: {}",
             failed.broker,
             count_text(*records, "acknowledged record"),
             actions::show_plan(plan)
         ),
         Response::AwaitsApproval(plan, _) => {
-            text!("A plan waits for your approval: {}", actions::show_plan(plan))
+            text!(
+                "A plan waits for your approval: {}",
+                actions::show_plan(plan)
+            )
         }
         Response::DoesNotAct(why) => {
             let names = match why {
-                Inaction::NoPlan(NoPlan::NoEligibleReplica(set) | NoPlan::ReplicaUnregistered(_, set)) => {
-                    names_of(set, topology)
-                }
+                Inaction::NoPlan(
+                    NoPlan::NoEligibleReplica(set) | NoPlan::ReplicaUnregistered(_, set),
+                ) => names_of(set, topology),
                 _ => TopicNames::default(),
             };
             let why_text = sentences::inaction(why, &names);
@@ -495,7 +732,10 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         }
         // The undo would return the leadership to brokers that are down.
         Response::PlanFailed if failed.recovery == Recovery::Down => {
-            text!("Tanist's last plan failed in part, or its result is unknown: {}", actions::why(failed.incident))
+            text!(
+                "Tanist's last plan failed in part, or its result is unknown: {}",
+                actions::why(failed.incident)
+            )
         }
         Response::PlanFailed => text!(
             "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
@@ -516,40 +756,63 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
     })
 }
 
-fn isolation_text(FailedBroker { broker, isolation, .. }: &FailedBroker) -> Option<Text> {
+fn isolation_text(
+    FailedBroker {
+        broker, isolation, ..
+    }: &FailedBroker,
+) -> Option<Text> {
     Some(match (*isolation)? {
-        Isolation::Started => text!("Tanist has started isolate.command for {broker}, and does not know its result."),
+        Isolation::Started => {
+            text!("Tanist has started isolate.command for {broker}, and does not know its result.")
+        }
         Isolation::Done => {
-            text!("Tanist has run isolate.command for {broker}, to free the clients that waited for it.")
+            text!(
+                "Tanist has run isolate.command for {broker}, to free the clients that waited \
+                 for it."
+            )
         }
         Isolation::Failed => text!(
-            "isolate.command has failed for {broker}. Its clients wait for their own timeout: to shorten that, lower \
-             request.timeout.ms in Java, or socket.timeout.ms in librdkafka. To try again: {}",
+            "isolate.command has failed for {broker}. Its clients wait for their own timeout: to \
+             shorten that, lower request.timeout.ms in Java, or socket.timeout.ms in librdkafka. \
+             To try again: {}",
             actions::isolate(*broker)
         ),
     })
 }
 
-/// Says what the end of a leader without followers would cost. The number is rounded down to a power of ten, because each new
-/// text of an alert is a record and a notification.
-fn unreplicated_text(FailedBroker { broker, unreplicated_records, .. }: &FailedBroker) -> Option<Text> {
+/// Says what the end of a leader without followers would cost. The number is rounded down to a
+/// power of ten, because each new text of an alert is a record and a notification.
+fn unreplicated_text(
+    FailedBroker {
+        broker,
+        unreplicated_records,
+        ..
+    }: &FailedBroker,
+) -> Option<Text> {
     let records = match (*unreplicated_records)?.checked_ilog10() {
-        Some(digits @ 1..) => format!("At least {} exist", count_text(10_u64.pow(digits), "record")),
+        Some(digits @ 1..) => format!(
+            "At least {} exist",
+            count_text(10_u64.pow(digits), "record")
+        ),
         Some(0) | None => "The newest records may exist".to_owned(),
     };
-    Some(text!("{records} only on {broker}. If you stop it, another replica can lead only without them."))
+    Some(text!(
+        "{records} only on {broker}. If you stop it, another replica can lead only without them."
+    ))
 }
 
-/// Warns of an empty replacement. If Kafka elects it, the other replicas delete their records to match it.
+/// Warns of an empty replacement. If Kafka elects it, the other replicas delete their records to
+/// match it.
 fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<Text> {
     match data {
         BrokerData::Copied => None,
         BrokerData::MayBeNeeded => Some(text!(
-            "Keep the disks of {broker}: some of its partitions have no complete copy on a broker that works."
+            "Keep the disks of {broker}: some of its partitions have no complete copy on a \
+             broker that works."
         )),
         BrokerData::LastCopy => Some(text!(
-            "Keep the disks of {broker}: it was the last replica in sync. If it starts with empty disks, all copies \
-             can be erased."
+            "Keep the disks of {broker}: it was the last replica in sync. If it starts with \
+             empty disks, all copies can be erased."
         )),
     }
 }
@@ -557,20 +820,32 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
-    let stops_often = |broker: &FailedBroker| 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
+    let stops_often = |broker: &FailedBroker| {
+        2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive
+    };
     let must_start = |broker: &&&FailedBroker| {
         is_down(broker.kind)
             && !stops_often(broker)
-            && !matches!(broker.kind, FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering)
+            && !matches!(
+                broker.kind,
+                FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering
+            )
     };
-    let dead: Vec<BrokerId> = down.iter().filter(must_start).map(|broker| broker.broker).collect();
+    let dead: Vec<BrokerId> = down
+        .iter()
+        .filter(must_start)
+        .map(|broker| broker.broker)
+        .collect();
     let keeps_disks = down.iter().any(|failed| failed.data != BrokerData::Copied);
     match dead.as_slice() {
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
         [] => {}
         _ if keeps_disks => {
-            steps.push(text!("{}.", sentences::start_or_restart(&dead.iter().copied().collect(), hung)));
+            steps.push(text!(
+                "{}.",
+                sentences::start_or_restart(&dead.iter().copied().collect(), hung)
+            ));
         }
         [one] if hung.contains(one) => steps.push(text!("Restart {one}, or replace it.")),
         [one] => steps.push(text!("Start {one} again, or replace it.")),
@@ -581,10 +856,19 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
     let is_named = |failed: &FailedBroker| outage.partitions.last_copies.contains(&failed.broker);
-    steps.extend(down.iter().filter(|failed| !is_named(failed)).filter_map(|failed| keep_disks_text(failed)));
-    let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
+    steps.extend(
+        down.iter()
+            .filter(|failed| !is_named(failed))
+            .filter_map(|failed| keep_disks_text(failed)),
+    );
+    let remedies = down
+        .iter()
+        .filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
-    for FailedBroker { broker, incident, .. } in down.iter().filter(|failed| failed.awaits_proof) {
+    for FailedBroker {
+        broker, incident, ..
+    } in down.iter().filter(|failed| failed.awaits_proof)
+    {
         steps.push(text!(
             "Tanist has seen no proof that {broker} can lead again. When it is repaired, run: {}",
             actions::undo(*incident)
@@ -593,7 +877,8 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));
     steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
     let keeps_pausing = |broker: &FailedBroker| {
-        broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
+        broker.recovery == Recovery::Pausing
+            || broker.recovery == Recovery::Down && stops_often(broker)
     };
     if outage.brokers.iter().any(keeps_pausing) {
         steps.push(PAUSE_CAUSES.into());
@@ -613,7 +898,11 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
             count_text(at_min_isr, "partition")
         ));
-    } else if outage.brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
+    } else if outage
+        .brokers
+        .iter()
+        .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
         steps.push("Do not stop another broker until this alert ends.".into());
     }
     steps
@@ -621,14 +910,27 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
 
 /// Says why nodes cannot check something, and how to fix it.
 fn error_text(error: ProbeError) -> String {
-    full_sentence(&format!("{}: {}", probe_error_name(error), remedy(error, None)))
+    full_sentence(&format!(
+        "{}: {}",
+        probe_error_name(error),
+        remedy(error, None)
+    ))
 }
 
 /// Describes a problem that has just disappeared.
 pub fn over(alert: &Notification) -> AlertText {
     let before = AlertText::of(alert);
-    let title = if alert.is_over { before.title } else { text!("over: {}", before.title) };
-    AlertText { title, details: vec![ENDS_SOON.into()], is_over: true, ..before }
+    let title = if alert.is_over {
+        before.title
+    } else {
+        text!("over: {}", before.title)
+    };
+    AlertText {
+        title,
+        details: vec![ENDS_SOON.into()],
+        is_over: true,
+        ..before
+    }
 }
 
 /// Describes brokers whose incidents have ended.
@@ -641,8 +943,8 @@ fn in_sync_title(brokers: &[BrokerId]) -> String {
     format!("{} {is} back and in sync", join_and(brokers))
 }
 
-/// Describes partitions that do not work although no broker has an incident. `error` says why Tanist cannot read the
-/// metadata.
+/// Describes partitions that do not work although no broker has an incident. `error` says why
+/// Tanist cannot read the metadata.
 pub fn cluster(
     partitions: &AffectedPartitions,
     stuck: &StuckFollowers,
@@ -652,14 +954,23 @@ pub fn cluster(
     let effect = effect(partitions, topology);
     let mut details = partition_details(partitions, &BTreeSet::new());
     let is_about_partitions = effect.is_some();
-    let cause = if partitions.offline.is_empty() { stuck_title(stuck) } else { None };
+    let cause = if partitions.offline.is_empty() {
+        stuck_title(stuck)
+    } else {
+        None
+    };
     let title = match (effect, error) {
         (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
         (None, Some(ProbeError::NoAnswer)) => "no Kafka broker answers".to_owned(),
         (None, Some(error)) => {
-            format!("Tanist cannot read the metadata of the Kafka cluster ({})", probe_error_name(error))
+            format!(
+                "Tanist cannot read the metadata of the Kafka cluster ({})",
+                probe_error_name(error)
+            )
         }
-        (Some(effect), _) => cause.iter().fold(effect, |effect, cause| format!("{effect}: {cause}")),
+        (Some(effect), _) => cause
+            .iter()
+            .fold(effect, |effect, cause| format!("{effect}: {cause}")),
         (None, None) => "all partitions work again".to_owned(),
     };
     match error {
@@ -669,14 +980,23 @@ pub fn cluster(
         )),
         Some(error) => details.push(error_text(error).into()),
         None if cause.is_some() => details.push(NOT_COPYING_CAUSES.into()),
-        None => details.push(text!("Check the brokers that have these partitions: {}", actions::status())),
+        None => details.push(text!(
+            "Check the brokers that have these partitions: {}",
+            actions::status()
+        )),
     }
-    AlertText { is_about_partitions, ..AlertText::new(title, details) }
+    AlertText {
+        is_about_partitions,
+        ..AlertText::new(title, details)
+    }
 }
 
 /// `problem` names both addresses, and says what to do.
 pub fn wrong_advertised_address(problem: &str) -> AlertText {
-    AlertText::new("Kafka advertises an address that Tanist cannot reach".to_owned(), vec![problem.into()])
+    AlertText::new(
+        "Kafka advertises an address that Tanist cannot reach".to_owned(),
+        vec![problem.into()],
+    )
 }
 
 /// Names the followers and the leader, if there is only one of either.
@@ -684,17 +1004,26 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);
     match (stuck.followers.len(), stuck.leaders.len()) {
         (0, 0) => None,
-        (0, _) => Some(format!("other brokers do not copy from {}", join_and(&stuck.leaders))),
+        (0, _) => Some(format!(
+            "other brokers do not copy from {}",
+            join_and(&stuck.leaders)
+        )),
         (1, 0) => Some(format!("{followers} does not copy from other brokers")),
         (_, 0) => Some(format!("{followers} do not copy from other brokers")),
-        (1, _) => Some(format!("{followers} does not copy from {}", join_and(&stuck.leaders))),
-        (_, 1) => Some(format!("{followers} do not copy from {}", join_and(&stuck.leaders))),
+        (1, _) => Some(format!(
+            "{followers} does not copy from {}",
+            join_and(&stuck.leaders)
+        )),
+        (_, 1) => Some(format!(
+            "{followers} do not copy from {}",
+            join_and(&stuck.leaders)
+        )),
         _ => None,
     }
 }
 
-/// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not in sync. In `by_setting`, all
-/// replicas are.
+/// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not
+/// in sync. In `by_setting`, all replicas are.
 pub fn no_copy_to_spare(
     partitions: &PartitionSet,
     topics: &TopicCounts,
@@ -702,7 +1031,8 @@ pub fn no_copy_to_spare(
     by_setting: &TopicCounts,
     topology: &Topology,
 ) -> AlertText {
-    let mut details = vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
+    let mut details =
+        vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
     if !out_of_sync.is_empty() {
         let problem = Some(PartitionProblem::AtMinIsr);
         details.push(text!(
@@ -713,18 +1043,28 @@ pub fn no_copy_to_spare(
     }
     if !by_setting.is_empty() {
         details.push(text!(
-            "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add a replica: {}",
+            "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add \
+             a replica: {}",
             risks::partitions(by_setting),
             actions::risks()
         ));
     }
     let is_many = NAMED_PARTITIONS_MAX < partitions.len();
-    let subject = if is_many { risks::partitions(topics) } else { few_or_count(partitions, topology) };
-    AlertText::new(format!("{subject} {} no copy to spare", risks::have(topics)), details).about_partitions()
+    let subject = if is_many {
+        risks::partitions(topics)
+    } else {
+        few_or_count(partitions, topology)
+    };
+    AlertText::new(
+        format!("{subject} {} no copy to spare", risks::have(topics)),
+        details,
+    )
+    .about_partitions()
 }
 
-/// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
-/// Both lists of requests would add the lost replicas. Those in `more_than_lost` would also add others.
+/// Describes partitions that have fewer replicas than the others of their topics. `last` are those
+/// with a single one. Both lists of requests would add the lost replicas. Those in `more_than_lost`
+/// would also add others.
 pub fn lost_replicas<'a>(
     partitions: &PartitionSet,
     last: &PartitionSet,
@@ -734,20 +1074,36 @@ pub fn lost_replicas<'a>(
 ) -> AlertText {
     let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
     let title = match last.is_empty() {
-        true => format!("{} {} lost replicas", few_or_count(partitions, topology), has(partitions)),
-        false => format!("{} {} only one replica left", few_or_count(last, topology), has(last)),
+        true => format!(
+            "{} {} lost replicas",
+            few_or_count(partitions, topology),
+            has(partitions)
+        ),
+        false => format!(
+            "{} {} only one replica left",
+            few_or_count(last, topology),
+            has(last)
+        ),
     };
     let risk = "If the disk of its broker fails, all records of the partition are lost.";
-    let mut details: Vec<Text> = (!last.is_empty()).then_some(risk.into()).into_iter().collect();
+    let mut details: Vec<Text> = (!last.is_empty())
+        .then_some(risk.into())
+        .into_iter()
+        .collect();
     let mut advise = |remedy: &str, action: &str, requests: Vec<&ChangeRequest>| {
         details.extend((!requests.is_empty()).then(|| remedy.into()));
         let named = requests.into_iter().take(NAMED_TOPICS_MAX);
         details.extend(named.map(|request| text!("{action}: {}", actions::change(request))));
     };
-    let remedy = "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
+    let remedy =
+        "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
     advise(remedy, "Add them now", only_lost.collect());
     let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
-    advise(remedy, "To give each partition as many replicas as any of them had", more_than_lost.collect());
+    advise(
+        remedy,
+        "To give each partition as many replicas as any of them had",
+        more_than_lost.collect(),
+    );
     AlertText::new(title, details).about_partitions()
 }
 
@@ -764,31 +1120,52 @@ pub struct ReplicaLoss<'a> {
 }
 
 pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
-    let ReplicaLoss { broker, partitions, with_one_replica, switched_off, mode } = *loss;
+    let ReplicaLoss {
+        broker,
+        partitions,
+        with_one_replica,
+        switched_off,
+        mode,
+    } = *loss;
     let mut details: Vec<Text> = Vec::new();
     if 0 < with_one_replica {
         let last = count_text(with_one_replica, "partition");
-        details.push(text!("Only one replica is left of {last}. If its disk fails, all their records are lost."));
+        details.push(text!(
+            "Only one replica is left of {last}. If its disk fails, all their records are lost."
+        ));
     }
     if switched_off {
         details.push(text!(
-            "Tanist's failover has removed them although Kafka answered in time, so Tanist has set {FAST_FAILOVER} to \
-             \"never\". Please report this with your Kafka release."
+            "Tanist's failover has removed them although Kafka answered in time, so Tanist has \
+             set {FAST_FAILOVER} to \"never\". Please report this with your Kafka release."
         ));
     }
     details.push(match mode {
         Mode::Auto => text!("Tanist adds them again as soon as {broker} is healthy."),
-        Mode::Approve => text!("As soon as {broker} is healthy, Tanist asks for your approval to add them again."),
+        Mode::Approve => text!(
+            "As soon as {broker} is healthy, Tanist asks for your approval to add them again."
+        ),
         Mode::Observe => "In mode observe, Tanist does not add them again.".into(),
     });
-    details.push(text!("To add them yourself: {}", actions::change(&ChangeRequest::Return { broker })));
-    AlertText::new(format!("{broker} has lost its replica of {}", few_or_count(partitions, topology)), details)
-        .about_partitions()
+    details.push(text!(
+        "To add them yourself: {}",
+        actions::change(&ChangeRequest::Return { broker })
+    ));
+    AlertText::new(
+        format!(
+            "{broker} has lost its replica of {}",
+            few_or_count(partitions, topology)
+        ),
+        details,
+    )
+    .about_partitions()
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
 pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topology) -> AlertText {
-    let records = lost.values().fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
+    let records = lost
+        .values()
+        .fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
     let partitions: PartitionSet = lost.keys().copied().collect();
     let verb = if partitions.len() == 1 { "has" } else { "have" };
     let title = format!(
@@ -797,22 +1174,38 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         count_text(records, "record")
     );
     let mut details: Vec<Text> = Vec::new();
-    let returned_empty: BTreeSet<BrokerId> =
-        lost.values().filter(|loss| loss.old_leader == loss.new_leader).map(|loss| loss.new_leader).collect();
+    let returned_empty: BTreeSet<BrokerId> = lost
+        .values()
+        .filter(|loss| loss.old_leader == loss.new_leader)
+        .map(|loss| loss.new_leader)
+        .collect();
     if !returned_empty.is_empty() {
-        details.push(text!("The log on {} is shorter than before: check its disks.", join_and(&returned_empty)));
-    }
-    let changed = || lost.values().filter(|loss| loss.old_leader != loss.new_leader);
-    let (old, new): (BTreeSet<_>, BTreeSet<_>) = changed().map(|loss| (loss.old_leader, loss.new_leader)).unzip();
-    if !old.is_empty() {
-        details.push(text!("{} became leader without being in sync (an unclean election).", join_and(&new)));
         details.push(text!(
-            "{} may still have the records. If it is down, copy its log directories before you start it: Kafka then \
-             deletes these records there, too.",
+            "The log on {} is shorter than before: check its disks.",
+            join_and(&returned_empty)
+        ));
+    }
+    let changed = || {
+        lost.values()
+            .filter(|loss| loss.old_leader != loss.new_leader)
+    };
+    let (old, new): (BTreeSet<_>, BTreeSet<_>) = changed()
+        .map(|loss| (loss.old_leader, loss.new_leader))
+        .unzip();
+    if !old.is_empty() {
+        details.push(text!(
+            "{} became leader without being in sync (an unclean election).",
+            join_and(&new)
+        ));
+        details.push(text!(
+            "{} may still have the records. If it is down, copy its log directories before you \
+             start it: Kafka then deletes these records there, too.",
             join_and(&old)
         ));
     }
-    details.push("Ask the owners of the topics whether their producers can send the records again.".into());
+    details.push(
+        "Ask the owners of the topics whether their producers can send the records again.".into(),
+    );
     AlertText::new(title, details).about_partitions()
 }
 
@@ -820,9 +1213,11 @@ pub fn no_active_controller() -> AlertText {
     AlertText::new(
         "Kafka has no active controller, so no partition can get a new leader".to_owned(),
         vec![
-            "Clients notice nothing until a broker fails or restarts. Then its partitions stay without a leader."
+            "Clients notice nothing until a broker fails or restarts. Then its partitions stay \
+             without a leader."
                 .into(),
-            "Start the Kafka controllers that are down, and check the network between them. A majority must run."
+            "Start the Kafka controllers that are down, and check the network between them. A \
+             majority must run."
                 .into(),
         ],
     )
@@ -837,11 +1232,19 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     };
     let risk = "If one more controller fails, no partition can get a new leader.".to_owned();
     let next = format!("Start or restart {names}, or check the network between the controllers.");
-    AlertText::new(title, (!has_spare).then_some(risk).into_iter().chain([next]).map(Text::from).collect())
+    AlertText::new(
+        title,
+        (!has_spare)
+            .then_some(risk)
+            .into_iter()
+            .chain([next])
+            .map(Text::from)
+            .collect(),
+    )
 }
 
-/// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether no other broker works.
-/// `login_failures` are the texts about this from [`login_failed`].
+/// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether
+/// no other broker works. `login_failures` are the texts about this from [`login_failed`].
 pub fn new_connections_fail(
     brokers: &BTreeMap<BrokerId, ProbeError>,
     concerns_all: bool,
@@ -851,36 +1254,49 @@ pub fn new_connections_fail(
         true => "new connections to all brokers fail".to_owned(),
         false => format!("new connections to {} fail", join_and(brokers.keys())),
     };
-    let has_expired = |error: &ProbeError| *error == ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    let has_expired =
+        |error: &ProbeError| *error == ProbeError::LoginFailed(LoginFailure::CertificateExpired);
     let next_step = if brokers.values().any(has_expired) {
         "The certificates of the brokers have expired. Renew them now."
     } else {
-        "The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, \
-         and its settings max.connections and max.connections.per.ip."
+        "The log of the broker says why. Check whether its certificate has expired, whether it \
+         has too many open files, and its settings max.connections and max.connections.per.ip."
     };
-    let consequence = "Open connections still work, so clients fail only when they connect again. Until this is fixed, \
-                       restart neither brokers nor clients.";
-    let details =
-        [consequence, next_step].map(str::to_owned).into_iter().chain(login_failures).map(Text::from).collect();
+    let consequence = "Open connections still work, so clients fail only when they connect again. Until this \
+                       is fixed, restart neither brokers nor clients.";
+    let details = [consequence, next_step]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(login_failures)
+        .map(Text::from)
+        .collect();
     AlertText::new(title, details)
 }
 
 /// Describes a node that reaches a majority, but gets no record committed.
 pub fn nothing_recorded(node: NodeId) -> AlertText {
-    AlertText::new(format!("the Tanist node {node} cannot record anything"), vec![
-"Unless another node has taken over, Tanist cannot act. Kafka then replaces failed leaders itself, after about 10 s.".into(),
+    AlertText::new(
+        format!("the Tanist node {node} cannot record anything"),
+        vec![
+"Unless another node has taken over, Tanist cannot act. Kafka then replaces failed leaders \
+ itself, after about 10 s.".into(),
 text!("Check the disk of {node}, and start the Tanist nodes that are down."),
-])
+],
+    )
 }
 
-/// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including itself. It cannot know
-/// whether the others still reach each other.
+/// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including
+/// itself. It cannot know whether the others still reach each other.
 pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
-        format!("{} cannot reach the other Tanist nodes", join_and(reachable)),
+        format!(
+            "{} cannot reach the other Tanist nodes",
+            join_and(reachable)
+        ),
         vec![
-            "If they do not reach each other either, Tanist cannot act. Kafka then replaces failed leaders itself, after \
-             about 10 s.".into(),
+            "If they do not reach each other either, Tanist cannot act. Kafka then replaces \
+             failed leaders itself, after about 10 s."
+                .into(),
             "Start the Tanist nodes that are down, and check the network between them.".into(),
         ],
     )
@@ -915,39 +1331,66 @@ pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> Aler
     let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
     AlertText::new(
         format!("{} cannot log in to Kafka", join_and(nodes)),
-        reasons.into_iter().chain([consequence]).map(Text::from).collect(),
+        reasons
+            .into_iter()
+            .chain([consequence])
+            .map(Text::from)
+            .collect(),
     )
 }
 
-/// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to do.
+/// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to
+/// do.
 pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
-    let subject = if certificates.len() == 1 { "a certificate expires" } else { "certificates expire" };
-    let title = format!("{subject} soon, and {} cannot connect then", join_and(nodes));
+    let subject = if certificates.len() == 1 {
+        "a certificate expires"
+    } else {
+        "certificates expire"
+    };
+    let title = format!(
+        "{subject} soon, and {} cannot connect then",
+        join_and(nodes)
+    );
     AlertText::new(title, certificates.into_iter().map(Text::from).collect())
 }
 
 pub fn paused_for_long() -> AlertText {
     AlertText::new(
         "Tanist has been paused for more than 4 hours".to_owned(),
-        vec![text!("If a broker fails now, Tanist does not act. To continue: {}", actions::resume())],
+        vec![text!(
+            "If a broker fails now, Tanist does not act. To continue: {}",
+            actions::resume()
+        )],
     )
 }
 
 pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
-        vec![text!("Check the disk of {node}. This alert ends after a day.")],
+        vec![text!(
+            "Check the disk of {node}. This alert ends after a day."
+        )],
     )
 }
 
 /// Returns the line about an alert for the log of a node.
 pub fn alert_log_line(alert: &Notification) -> String {
-    format!("alert {} ({}): {}", alert.key, level_name(alert.level), alert_text(alert).plain())
+    format!(
+        "alert {} ({}): {}",
+        alert.key,
+        level_name(alert.level),
+        alert_text(alert).plain()
+    )
 }
 
 /// Returns an alert as text for a list.
 pub(super) fn alert_line(alert: &Notification) -> Text {
-    text!("{} since {} UTC: {}", level_name(alert.level), utc_text(alert.since_wall_ms), alert_text(alert))
+    text!(
+        "{} since {} UTC: {}",
+        level_name(alert.level),
+        utc_text(alert.since_wall_ms),
+        alert_text(alert)
+    )
 }
 
 /// Returns the open alerts, the most urgent first.
@@ -957,14 +1400,25 @@ pub fn open_alerts(alerts: &[Notification], style: Style) -> Text {
     }
     let mut alerts: Vec<&Notification> = alerts.iter().collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
-    alerts.into_iter().map(|alert| wrap(&alert_line(alert), style)).collect()
+    alerts
+        .into_iter()
+        .map(|alert| wrap(&alert_line(alert), style))
+        .collect()
 }
 
 /// Returns the title and the details as one text.
 pub(super) fn alert_text(alert: &Notification) -> Text {
-    let AlertText { title: mut text, details, .. } = AlertText::of(alert);
+    let AlertText {
+        title: mut text,
+        details,
+        ..
+    } = AlertText::of(alert);
     for detail in &details {
-        text += if text.plain().ends_with('.') { " " } else { ". " };
+        text += if text.plain().ends_with('.') {
+            " "
+        } else {
+            ". "
+        };
         text += detail;
     }
     text

@@ -3,7 +3,9 @@
 use tanist_model::change::{ChangeId, ChangeRefusal};
 use tanist_model::operator::chat::{Meaning, ModelTurn};
 use tanist_model::operator::view::PlanDifference;
-use tanist_model::operator::{Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult};
+use tanist_model::operator::{
+    Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult,
+};
 use tanist_model::people::{PeopleView, RoleSource};
 use tanist_model::record::Inaction;
 use tanist_model::review::NoReview;
@@ -16,7 +18,8 @@ use super::changes::refusal_text as change_refusal;
 use super::doctor::checkup;
 use super::events::{events, past_partition};
 use super::formatting::{
-    TopicNames, count_text, escape, join_and, join_commas, join_sentences, table, table_text, utc_minute_text, wrap,
+    TopicNames, count_text, escape, join_and, join_commas, join_sentences, table, table_text,
+    utc_minute_text, wrap,
 };
 use super::groups::{self, groups};
 use super::history::{plan_name, record, records, verification};
@@ -45,7 +48,10 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
     let line = |text: Text| wrap(&text, style);
     match answer {
         OperatorResponse::Status(view) => status(view, style),
-        OperatorResponse::Impacts(impacts) => impacts.iter().map(|impact| line(impact_text(impact, 0))).collect(),
+        OperatorResponse::Impacts(impacts) => impacts
+            .iter()
+            .map(|impact| line(impact_text(impact, 0)))
+            .collect(),
         OperatorResponse::Brokers(view) => brokers(view, style),
         OperatorResponse::Partitions(view) => partitions(view, style),
         OperatorResponse::RestartCheck(view) => restart_check(view, style),
@@ -55,24 +61,35 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Records(entries) => records(entries, style),
         OperatorResponse::Record(entry) => record(entry, style),
         OperatorResponse::Verified(found) => verification(found, style),
-        OperatorResponse::ExportPage { lines, .. } => lines.iter().map(|line| format!("{line}\n")).collect(),
+        OperatorResponse::ExportPage { lines, .. } => {
+            lines.iter().map(|line| format!("{line}\n")).collect()
+        }
         OperatorResponse::Incidents(view) => incidents(view, style),
         OperatorResponse::Groups(view) => groups(view, style),
         OperatorResponse::People(view) => people(view, style),
         OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
-        OperatorResponse::AlertsTested(results) => {
-            results.iter().map(|result| line(sample_text(result).into())).collect()
-        }
+        OperatorResponse::AlertsTested(results) => results
+            .iter()
+            .map(|result| line(sample_text(result).into()))
+            .collect(),
         OperatorResponse::Explained(explanation) => explanation_text(explanation, style),
-        OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".into()),
-        OperatorResponse::Maintenance(all) => maintenance_lines(all).into_iter().map(line).collect(),
+        OperatorResponse::Maintenance(all) if all.is_empty() => {
+            line("no broker is in maintenance".into())
+        }
+        OperatorResponse::Maintenance(all) => {
+            maintenance_lines(all).into_iter().map(line).collect()
+        }
         OperatorResponse::Risks(view) => risks(view, style),
         OperatorResponse::WhatIf(view) => what_if(view, style),
         OperatorResponse::SingleFailures(view) => single_failures(view, style),
         OperatorResponse::Snapshot(content) => content.to_text(),
         OperatorResponse::Replayed(view) => replay(view, style),
         OperatorResponse::Capacity(view) => capacity(view, style),
-        OperatorResponse::Trends(view) => view.trends.iter().map(|trend| line(trends::summary(trend).into())).collect(),
+        OperatorResponse::Trends(view) => view
+            .trends
+            .iter()
+            .map(|trend| line(trends::summary(trend).into()))
+            .collect(),
         OperatorResponse::Events(view) => events(view, style),
         OperatorResponse::PastPartition(view) => line(past_partition(view).into()),
         OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),
@@ -80,44 +97,80 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Change(view) => change(view, style),
         OperatorResponse::Changes(views) => changes(views, style),
         OperatorResponse::Advice(view) => advice(view, style),
-        OperatorResponse::Done { record, plan, copying } => {
-            let plan = plan.as_ref().map(|plan| format!(": {}", plan_name(plan))).unwrap_or_default();
-            let record = record.map(|record| format!(" (record {record})")).unwrap_or_default();
-            line(text!("done{plan}{record}")) + &copying.map(|change| line(still_copying(change))).unwrap_or_default()
+        OperatorResponse::Done {
+            record,
+            plan,
+            copying,
+        } => {
+            let plan = plan
+                .as_ref()
+                .map(|plan| format!(": {}", plan_name(plan)))
+                .unwrap_or_default();
+            let record = record
+                .map(|record| format!(" (record {record})"))
+                .unwrap_or_default();
+            line(text!("done{plan}{record}"))
+                + &copying
+                    .map(|change| line(still_copying(change)))
+                    .unwrap_or_default()
         }
         OperatorResponse::MoreApprovalsNeeded { plan, missing } => {
             let people = match missing {
                 1 => "1 more person".to_owned(),
                 several => format!("{several} more people"),
             };
-            line(text!("you approved {}; {people} must approve it before it runs", plan_name(plan)))
+            line(text!(
+                "you approved {}; {people} must approve it before it runs",
+                plan_name(plan)
+            ))
         }
-        OperatorResponse::PendingApproval { plan, approvals_needed } => line(text!(
+        OperatorResponse::PendingApproval {
+            plan,
+            approvals_needed,
+        } => line(text!(
             "{} waits for the approval of {}: {}",
             plan_name(plan),
             sentences::people(*approvals_needed),
             actions::show_plan(plan)
         )),
-        OperatorResponse::Superseded { plan, by, difference } => {
+        OperatorResponse::Superseded {
+            plan,
+            by,
+            difference,
+        } => {
             let next = by.as_ref().map_or_else(
                 || "it is no longer needed".into(),
                 |by| text!("{} replaces it: {}", plan_name(by), actions::show_plan(by)),
             );
-            let mut text = line(text!("nothing was approved, because {} is out of date; {}", plan_name(plan), next));
-            text.extend(difference.iter().map(|difference| line(difference_text(difference).into())));
+            let mut text = line(text!(
+                "nothing was approved, because {} is out of date; {}",
+                plan_name(plan),
+                next
+            ));
+            text.extend(
+                difference
+                    .iter()
+                    .map(|difference| line(difference_text(difference).into())),
+            );
             text
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
-        OperatorResponse::NotLeader { leader } => line(text!("{leader} has just become the leader: try again")),
-        OperatorResponse::NoQuorum { term, reachable_nodes } => {
+        OperatorResponse::NotLeader { leader } => {
+            line(text!("{leader} has just become the leader: try again"))
+        }
+        OperatorResponse::NoQuorum {
+            term,
+            reachable_nodes,
+        } => {
             let reach = match reachable_nodes.as_slice() {
                 [alone] => format!("{alone} reaches no other node"),
                 nodes => format!("only {} reach each other", join_and(nodes)),
             };
             line(text!(
-                "nothing was changed, because Tanist has no majority (term {term}): {reach}. To pause Tanist anyway, \
-                 create a file named PAUSE in the data directory of any node."
+                "nothing was changed, because Tanist has no majority (term {term}): {reach}. To \
+                 pause Tanist anyway, create a file named PAUSE in the data directory of any \
+                 node."
             ))
         }
         OperatorResponse::OutcomeUnknown => line(text!(
@@ -129,7 +182,8 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
 
 fn still_copying(change: ChangeId) -> Text {
     text!(
-        "Kafka continues to copy data for {change}. To stop this too, run `{}` and `{}`, and then pause Tanist again.",
+        "Kafka continues to copy data for {change}. To stop this too, run `{}` and `{}`, and \
+         then pause Tanist again.",
         actions::resume(),
         actions::pause_change(change)
     )
@@ -139,9 +193,16 @@ fn explanation_text(explanation: &Explanation, style: Style) -> Text {
     let lines = Text::from_lines(&explanation.lines, &explanation.actions);
     let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if explanation.has_details {
-        text.push(&wrap(&text!("Details: {}", actions::more_details(&explanation.question)), style));
+        text.push(&wrap(
+            &text!("Details: {}", actions::more_details(&explanation.question)),
+            style,
+        ));
     } else if !explanation.cites.is_empty() {
-        let noun = if explanation.cites.len() == 1 { "record" } else { "records" };
+        let noun = if explanation.cites.len() == 1 {
+            "record"
+        } else {
+            "records"
+        };
         text.push(&wrap(
             &text!(
                 "Source: {noun} {} ({})",
@@ -155,7 +216,12 @@ fn explanation_text(explanation: &Explanation, style: Style) -> Text {
 }
 
 fn difference_text(one: &PlanDifference) -> String {
-    format!("  {}: {} instead of {}", escape(&one.part), escape(&one.new), escape(&one.old))
+    format!(
+        "  {}: {} instead of {}",
+        escape(&one.part),
+        escape(&one.new),
+        escape(&one.old)
+    )
 }
 
 fn not_found_text(what: &NotFound) -> Text {
@@ -178,11 +244,17 @@ fn not_found_text(what: &NotFound) -> Text {
             text!("{broker} is not in maintenance: see `tanist maintenance list`")
         }
         NotFound::Group { name, similar } => groups::not_found(name, similar).into(),
-        NotFound::Change(change) => text!("{change} does not exist: see `{}`", actions::list_changes()),
-        NotFound::Topic { name, similar } => {
-            change_refusal(&ChangeRefusal::UnknownTopic { topic: name.clone(), similar: similar.clone() })
+        NotFound::Change(change) => {
+            text!("{change} does not exist: see `{}`", actions::list_changes())
         }
-        NotFound::Partition { partition, partitions } => text!(
+        NotFound::Topic { name, similar } => change_refusal(&ChangeRefusal::UnknownTopic {
+            topic: name.clone(),
+            similar: similar.clone(),
+        }),
+        NotFound::Partition {
+            partition,
+            partitions,
+        } => text!(
             "{} does not exist: {} has {}, from 0 to {}",
             escape(&partition.to_string()),
             escape(&partition.topic),
@@ -191,7 +263,10 @@ fn not_found_text(what: &NotFound) -> Text {
         ),
         NotFound::FailureTarget { target, known } => {
             let known = join_commas(known.iter().map(|name| escape(&name.to_string())));
-            text!("the cluster has no {}, only {known}", escape(&target.to_string()))
+            text!(
+                "the cluster has no {}, only {known}",
+                escape(&target.to_string())
+            )
         }
     }
 }
@@ -209,23 +284,33 @@ fn refusal_text(why: &RequestRefusal) -> Text {
     match why {
         RequestRefusal::MissingRole { by, needed } => {
             text!(
-                "{} needs the role {needed}. Send the token of somebody who has it, or ask an admin (tanist people role).",
+                "{} needs the role {needed}. Send the token of somebody who has it, or ask an \
+                 admin (tanist people role).",
                 escape(&by.0)
             )
         }
         RequestRefusal::AlreadyApproved { by } => {
-            text!("{} has already approved this plan: a different person must approve it too", escape(&by.0))
+            text!(
+                "{} has already approved this plan: a different person must approve it too",
+                escape(&by.0)
+            )
         }
         RequestRefusal::OwnRequest { by } => text!(
-            "{} has requested this change: a different person must approve it (setting approval.second_person)",
+            "{} has requested this change: a different person must approve it (setting \
+             approval.second_person)",
             escape(&by.0)
         ),
         RequestRefusal::NotSuggested { change } => text!(
-            "{change} is not a suggestion of yours that still waits: a person can reject it with `{}`",
+            "{change} is not a suggestion of yours that still waits: a person can reject it with \
+             `{}`",
             actions::reject_change(*change)
         ),
         RequestRefusal::Expired { plan } => {
-            text!("{} has expired: see `{}` for a new one", plan_name(plan), actions::list_plans())
+            text!(
+                "{} has expired: see `{}` for a new one",
+                plan_name(plan),
+                actions::list_plans()
+            )
         }
         RequestRefusal::Held(objections) => {
             let objections = join_sentences(sentences::objections(objections, &names));
@@ -235,14 +320,21 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::Restart(why) => restart_refusal(why),
         RequestRefusal::Replay(why) => replay_refusal(why),
         RequestRefusal::NoPlan(why) => {
-            text!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
+            text!(
+                "Tanist cannot make a plan: {}",
+                sentences::inaction(&Inaction::NoPlan(why.clone()), &names)
+            )
         }
         RequestRefusal::NoIsolateCommand { node } => {
-            text!("isolate.command is not set on {node}, which leads Tanist: add it to the settings files of all nodes")
+            text!(
+                "isolate.command is not set on {node}, which leads Tanist: add it to the \
+                 settings files of all nodes"
+            )
         }
         RequestRefusal::NotFailed(broker) => {
             text!(
-                "Tanist sees no failure of {broker}, and isolates only brokers that have failed: see `{}`",
+                "Tanist sees no failure of {broker}, and isolates only brokers that have failed: \
+                 see `{}`",
                 actions::status()
             )
         }
@@ -255,39 +347,47 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         }
         RequestRefusal::Busy => "the node is busy: try again in a few seconds".into(),
         RequestRefusal::UnsupportedVersion { newest_supported } => {
-            text!("this node is older than your tanist program (it supports API version {newest_supported}): update it")
+            text!(
+                "this node is older than your tanist program (it supports API version \
+                 {newest_supported}): update it"
+            )
         }
         RequestRefusal::NoMetadata => {
             text!(
-                "this node has not read the cluster's metadata yet: try again in a few seconds, or run `{}` to \
-                 see why",
+                "this node has not read the cluster's metadata yet: try again in a few seconds, \
+                 or run `{}` to see why",
                 actions::status()
             )
         }
         RequestRefusal::Unanswered => {
-            "Tanist did not answer in time. This node or its leader may be busy: try again, or ask another node.".into()
+            "Tanist did not answer in time. This node or its leader may be busy: try again, or \
+             ask another node."
+                .into()
         }
         RequestRefusal::GroupsNotRead => {
             text!(
-                "Tanist has not read the consumer groups yet. This takes some seconds after a start or an election. If it \
-                 lasts, see `{}`.",
+                "Tanist has not read the consumer groups yet. This takes some seconds after a \
+                 start or an election. If it lasts, see `{}`.",
                 actions::status()
             )
         }
         RequestRefusal::EventsUnreadable => {
-            "this node cannot read the changes that it has recorded: check the disk and the permissions of its data \
-             directory, or ask another node"
+            "this node cannot read the changes that it has recorded: check the disk and the \
+             permissions of its data directory, or ask another node"
                 .into()
         }
-        RequestRefusal::AuditRebuilding => "this node is checking or rebuilding its audit log: ask another node".into(),
+        RequestRefusal::AuditRebuilding => {
+            "this node is checking or rebuilding its audit log: ask another node".into()
+        }
     }
 }
 
 fn people(view: &PeopleView, style: Style) -> Text {
     if view.people.is_empty() {
         let text = text!(
-            "No person has a role or a token yet. Root and the user who runs the node may do everything with the command \
-             line, and everybody else may read. To let people and programs use the web page and the HTTP API: {}",
+            "No person has a role or a token yet. Root and the user who runs the node may do \
+             everything with the command line, and everybody else may read. To let people and \
+             programs use the web page and the HTTP API: {}",
             actions::command("tanist people token NAME")
         );
         return wrap(&text, style);
@@ -295,7 +395,12 @@ fn people(view: &PeopleView, style: Style) -> Text {
     let mut table = table(style, &["name", "role", "given by", "token"]);
     for (name, person) in &view.people {
         let token = if person.has_token { "yes" } else { "no" };
-        table.add_row([escape(&name.0), person.role.to_string(), role_source(&person.role_source), token.to_owned()]);
+        table.add_row([
+            escape(&name.0),
+            person.role.to_string(),
+            role_source(&person.role_source),
+            token.to_owned(),
+        ]);
     }
     table_text(&table).into()
 }
@@ -306,7 +411,11 @@ pub fn role_source(source: &RoleSource) -> String {
         RoleSource::Default => "-".to_owned(),
         RoleSource::SettingsFile => "settings file".to_owned(),
         RoleSource::ChangedBy { admin, wall_ms } => {
-            format!("{}, {} UTC", escape(admin.name()), utc_minute_text(*wall_ms))
+            format!(
+                "{}, {} UTC",
+                escape(admin.name()),
+                utc_minute_text(*wall_ms)
+            )
         }
     }
 }
@@ -326,11 +435,16 @@ fn meaning(meaning: &Meaning, style: Style) -> Text {
     match meaning {
         Meaning::Command(command) => line(&format!("> {command}")),
         Meaning::Unclear(clarification) => {
-            clarification.text.lines().map(line).collect::<Text>() + &numbered(&clarification.choices, style)
+            clarification.text.lines().map(line).collect::<Text>()
+                + &numbered(&clarification.choices, style)
         }
         Meaning::NotUnderstood => {
-            let examples: Text = EXAMPLES.iter().map(|example| line(&format!("  {example}"))).collect();
-            line("I do not understand this. Write one question or one request, for example:") + &examples
+            let examples: Text = EXAMPLES
+                .iter()
+                .map(|example| line(&format!("  {example}")))
+                .collect();
+            line("I do not understand this. Write one question or one request, for example:")
+                + &examples
         }
     }
 }
@@ -340,23 +454,38 @@ pub fn other_commands(others: &[String], style: Style) -> Text {
     if others.is_empty() {
         Text::default()
     } else {
-        text!("\nIf you meant something else:\n{}", numbered(others, style))
+        text!(
+            "\nIf you meant something else:\n{}",
+            numbered(others, style)
+        )
     }
 }
 
 fn numbered(commands: &[String], style: Style) -> Text {
-    (1..).zip(commands).map(|(number, command)| wrap(&escape(&format!("  {number}. {command}")), style)).collect()
+    (1..)
+        .zip(commands)
+        .map(|(number, command)| wrap(&escape(&format!("  {number}. {command}")), style))
+        .collect()
 }
 
-/// Returns the model's text without characters that control a terminal, or why there is none. The text arrives in parts, so
-/// its lines are not wrapped.
+/// Returns the model's text without characters that control a terminal, or why there is none. The
+/// text arrives in parts, so its lines are not wrapped.
 pub fn model_turn(turn: &ModelTurn) -> String {
     match turn {
-        ModelTurn::Failed(NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 }) => {
-            "The language model's server refused the conversation: check that llm.model supports tools.".to_owned()
+        ModelTurn::Failed(
+            NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 },
+        ) => "The language model's server refused the conversation: check that llm.model supports \
+              tools."
+            .to_owned(),
+        ModelTurn::Failed(NoReview::Truncated) => {
+            "The language model's answer was too long.".to_owned()
         }
-        ModelTurn::Failed(NoReview::Truncated) => "The language model's answer was too long.".to_owned(),
         ModelTurn::Failed(why) => no_review(*why),
-        turn => turn.text().split('\n').map(escape).collect::<Vec<_>>().join("\n"),
+        turn => turn
+            .text()
+            .split('\n')
+            .map(escape)
+            .collect::<Vec<_>>()
+            .join("\n"),
     }
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
 
 use super::Style;
-use super::formatting::{bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap};
+use super::formatting::{
+    bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap,
+};
 use crate::{Text, actions, text};
 
 /// From this share on, a disk is too full for new replicas.
@@ -19,9 +21,15 @@ const TOPICS_MAX: usize = 20;
 pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
     let mut text = wrap(&capacity_headline(view), style);
     if view.traffic != Traffic::PRESENT {
-        text += &wrap("Tanist does not know how much the networks and CPUs can take.", style);
+        text += &wrap(
+            "Tanist does not know how much the networks and CPUs can take.",
+            style,
+        );
     }
-    let mut disks = table(style, &["broker", "disk", "free", "will be used", "full in"]);
+    let mut disks = table(
+        style,
+        &["broker", "disk", "free", "will be used", "full in"],
+    );
     for disk in &view.disks {
         disks.add_row([
             disk.broker.to_string(),
@@ -36,7 +44,17 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
             full_in(disk),
         ]);
     }
-    let mut topics = table(style, &["topic", "partitions", "size", "arrives", "kept for", "other own settings"]);
+    let mut topics = table(
+        style,
+        &[
+            "topic",
+            "partitions",
+            "size",
+            "arrives",
+            "kept for",
+            "other own settings",
+        ],
+    );
     for topic in view.topics.iter().take(TOPICS_MAX) {
         topics.add_row(topic_row(topic));
     }
@@ -45,18 +63,26 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
         0 => String::new(),
         more => format!("and {}\n", count_text(more, "smaller topic")),
     };
-    text!("{}\n{}\n{}{more}", text, table_text(&disks), table_text(&topics))
+    text!(
+        "{}\n{}\n{}{more}",
+        text,
+        table_text(&disks),
+        table_text(&topics)
+    )
 }
 
 /// Says when a disk is full.
 pub fn full_in(disk: &DiskView) -> String {
     match disk.forecast {
         None => NOT_KNOWN_YET.to_owned(),
-        Some(forecast) => forecast.full_after.map_or_else(|| "never".to_owned(), duration_text),
+        Some(forecast) => forecast
+            .full_after
+            .map_or_else(|| "never".to_owned(), duration_text),
     }
 }
 
-/// Says whether a disk fills up. Before that is known, says how full the fullest one is, and when to ask again.
+/// Says whether a disk fills up. Before that is known, says how full the fullest one is, and when
+/// to ask again.
 pub fn capacity_headline(view: &CapacityView) -> Text {
     let mut traffic = match view.traffic.times {
         1 => "At the present traffic".to_owned(),
@@ -64,37 +90,57 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
     };
     if 0 < view.traffic.new_topic_bytes_per_s {
         let bytes = bytes_text(view.traffic.new_topic_bytes_per_s);
-        traffic += &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
+        traffic +=
+            &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
     }
     let Some(first) = view.disks.first() else {
-        return text!("This node does not know how full the disks are: see `{}`.", actions::status());
+        return text!(
+            "This node does not know how full the disks are: see `{}`.",
+            actions::status()
+        );
     };
     if !view.topics.is_empty() && !view.topics.iter().any(|topic| topic.has_known_settings) {
         return text!(
-            "It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That needs \
-             the right DescribeConfigs. The fullest disk, that of {}, is {} % full.",
+            "It is not known whether a disk fills up, because Tanist has not read how long Kafka \
+             keeps the topics. That needs the right DescribeConfigs. The fullest disk, that of \
+             {}, is {} % full.",
             first.broker,
             first.used_percent()
         );
     }
     if let Some(left) = view.known_in {
         return text!(
-            "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of {}, is {} % full. Ask again \
-             in {}, when Tanist has measured a whole day.",
+            "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of \
+             {}, is {} % full. Ask again in {}, when Tanist has measured a whole day.",
             first.broker,
             first.used_percent(),
             duration_text(Duration::from_secs(left.as_secs().next_multiple_of(60)))
         );
     }
     let too_full = view.disks.iter().find_map(|disk| {
-        let percent = disk.forecast?.percent_then.filter(|percent| FULL_PERCENT <= *percent)?;
+        let percent = disk
+            .forecast?
+            .percent_then
+            .filter(|percent| FULL_PERCENT <= *percent)?;
         Some((disk.broker, percent))
     });
     match (first.forecast, too_full) {
-        (Some(DiskFilling { full_after: Some(after), .. }), _) => {
-            text!("{traffic}, the disk of {} is full in {}.", first.broker, duration_text(after))
+        (
+            Some(DiskFilling {
+                full_after: Some(after),
+                ..
+            }),
+            _,
+        ) => {
+            text!(
+                "{traffic}, the disk of {} is full in {}.",
+                first.broker,
+                duration_text(after)
+            )
         }
-        (_, Some((broker, percent))) => text!("{traffic}, the disk of {broker} will be {percent} % full."),
+        (_, Some((broker, percent))) => {
+            text!("{traffic}, the disk of {broker} will be {percent} % full.")
+        }
         _ => text!("{traffic}, all disks have enough space."),
     }
 }
@@ -111,13 +157,20 @@ pub fn kept_for(topic: &TopicSize) -> String {
 }
 
 fn topic_row(topic: &TopicSize) -> [String; 6] {
-    let settings = topic.settings.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    let settings = topic
+        .settings
+        .iter()
+        .map(|(name, value)| format!("{}={}", escape(name), escape(value)));
     [
         escape(&topic.name),
         topic.partitions.to_string(),
         bytes_text(topic.bytes),
         format!("{}/s", bytes_text(topic.bytes_in_per_s)),
         kept_for(topic),
-        if topic.settings.is_empty() { "-".to_owned() } else { join_commas(settings) },
+        if topic.settings.is_empty() {
+            "-".to_owned()
+        } else {
+            join_commas(settings)
+        },
     ]
 }

@@ -26,14 +26,26 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
         (
             "duration",
             None,
-            forecast.seconds.map(|seconds| duration_text(Duration::from_secs(seconds))),
+            forecast
+                .seconds
+                .map(|seconds| duration_text(Duration::from_secs(seconds))),
             Some(duration_text(took)),
         ),
-        ("copied data", None, forecast.bytes.map(bytes_text), effect.copied_bytes.map(bytes_text)),
+        (
+            "copied data",
+            None,
+            forecast.bytes.map(bytes_text),
+            effect.copied_bytes.map(bytes_text),
+        ),
         (
             "fullest disk",
             disk(before.fullest_disk_percent),
-            disk(forecast.fullest_disk.as_ref().map(|disk| disk.percent_after)),
+            disk(
+                forecast
+                    .fullest_disk
+                    .as_ref()
+                    .map(|disk| disk.percent_after),
+            ),
             disk(after.fullest_disk_percent),
         ),
         (
@@ -42,7 +54,12 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
             of_mean(forecast.leaders_percent.map(|(_, after)| after)),
             of_mean(after.leaders_percent),
         ),
-        ("most traffic from producers on a broker", of_mean(busiest(before)), None, of_mean(busiest(after))),
+        (
+            "most traffic from producers on a broker",
+            of_mean(busiest(before)),
+            None,
+            of_mean(busiest(after)),
+        ),
         (
             "fewest racks of a partition",
             number(before.racks),
@@ -86,9 +103,18 @@ pub(super) fn worse_text(effect: &ChangeEffect) -> String {
             before.under_replicated
         ),
         Worsening::BusierBroker => {
-            let share = before.busiest_broker.map(|(_, share)| share).unwrap_or_default();
-            let (broker, now) = after.busiest_broker.map(|(id, now)| (id.to_string(), now)).unwrap_or_default();
-            format!("{broker} gets {now} % of a broker's mean traffic (before, the busiest one got {share} %)")
+            let share = before
+                .busiest_broker
+                .map(|(_, share)| share)
+                .unwrap_or_default();
+            let (broker, now) = after
+                .busiest_broker
+                .map(|(id, now)| (id.to_string(), now))
+                .unwrap_or_default();
+            format!(
+                "{broker} gets {now} % of a broker's mean traffic (before, the busiest one got \
+                 {share} %)"
+            )
         }
     });
     join_sentences(worse)
@@ -107,7 +133,11 @@ mod tests {
         let forecast = ChangePreview {
             bytes: Some(12_300_000_000),
             seconds: Some(240),
-            fullest_disk: Some(DiskForecast { broker: BrokerId(3), percent_before: 58, percent_after: 61 }),
+            fullest_disk: Some(DiskForecast {
+                broker: BrokerId(3),
+                percent_before: 58,
+                percent_after: 61,
+            }),
             leaders_percent: Some((210, 104)),
             racks: Some((2, 3)),
             ..ChangePreview::default()
@@ -125,7 +155,11 @@ mod tests {
             after: measured(104, 190, 60, 3, 4),
             took: Duration::from_millis(251_234),
             copied_bytes: Some(12_400_000_000),
-            worse: vec![Worsening::RefusingWrites, Worsening::UnderReplicated, Worsening::BusierBroker],
+            worse: vec![
+                Worsening::RefusingWrites,
+                Worsening::UnderReplicated,
+                Worsening::BusierBroker,
+            ],
         };
         let text = effect_table(&forecast, &effect, Style::plain(100)) + &worse_text(&effect);
         expect![[r#"
@@ -152,6 +186,10 @@ mod tests {
             partitions that refuse writes (acks=all)  0       -         0
             partitions with replicas out of sync      0       -         0
         "#]]
-        .assert_eq(&effect_table(&ChangePreview::default(), &short, Style::plain(100)));
+        .assert_eq(&effect_table(
+            &ChangePreview::default(),
+            &short,
+            Style::plain(100),
+        ));
     }
 }

@@ -12,8 +12,8 @@ use super::Style;
 use super::change_effect::{effect_table, worse_text};
 use super::changes::{difference, plan_text, refusal_text};
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, table, table_text, utc_minute_text,
-    wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, table, table_text,
+    utc_minute_text, wrap,
 };
 use super::requests::request_text;
 use super::review::{hold_reason, review_lines};
@@ -28,7 +28,10 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
     if summaries.is_empty() {
         return "no changes: see `tanist change --help`\n".into();
     }
-    let mut table = table(style, &["change", "requested (UTC)", "by", "request", "status"]);
+    let mut table = table(
+        style,
+        &["change", "requested (UTC)", "by", "request", "status"],
+    );
     for summary in summaries.iter().take(LISTED_MAX) {
         table.add_row([
             name(summary.id),
@@ -40,27 +43,47 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
     }
     let older = match summaries.len().saturating_sub(LISTED_MAX) {
         0 => String::new(),
-        older => format!("and {} (all of them: -o json)\n", count_text(older, "older change")),
+        older => format!(
+            "and {} (all of them: -o json)\n",
+            count_text(older, "older change")
+        ),
     };
-    text!("{}{older}\nDetails of a change: {}\n", table_text(&table), actions::command("tanist change show CHANGE"))
+    text!(
+        "{}{older}\nDetails of a change: {}\n",
+        table_text(&table),
+        actions::command("tanist change show CHANGE")
+    )
 }
 
 /// Names who has requested a change.
 pub fn requester(summary: &ChangeSummary) -> String {
     let by = escape(summary.by.name());
-    if summary.by_assistant { format!("an assistant for {by}") } else { by }
+    if summary.by_assistant {
+        format!("an assistant for {by}")
+    } else {
+        by
+    }
 }
 
 /// Returns the plan of a change, how far it is, and what to do next.
 pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     let mut lines: Vec<Text> = Vec::new();
     if view.plan.is_about_person() && view.summary.id.is_some() {
-        return wrap(&text!("{}: {}", change_line(&view.summary), request_text(&view.summary.request)), style);
+        return wrap(
+            &text!(
+                "{}: {}",
+                change_line(&view.summary),
+                request_text(&view.summary.request)
+            ),
+            style,
+        );
     }
     match view.summary.id {
-        Some(id) => {
-            lines.push(text!("{id}, requested by {}, {}", requester(&view.summary), change_status(&view.summary)))
-        }
+        Some(id) => lines.push(text!(
+            "{id}, requested by {}, {}",
+            requester(&view.summary),
+            change_status(&view.summary)
+        )),
         None => lines.push("This is only a preview. Nothing was recorded.".into()),
     }
     if view.summary.id.is_none() && view.summary.waits == Some(ChangeWait::ObserveOnly) {
@@ -69,15 +92,37 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     if let Some((old, _)) = &view.replaces {
         lines.push(text!("It replaces {old}, whose plan was out of date."));
     }
-    if let Some(effect) = view.effect.as_ref().filter(|effect| !effect.worse.is_empty()) {
+    if let Some(effect) = view
+        .effect
+        .as_ref()
+        .filter(|effect| !effect.worse.is_empty())
+    {
         lines.push(text!("It has made things worse: {}.", worse_text(effect)));
     }
-    lines.extend(view.summary.reason.iter().map(|reason| text!("Reason: {}", quoted(reason.text()))));
-    lines.extend(view.review.iter().flat_map(|review| review_lines(review)).map(Text::from));
-    if view.summary.id.is_none() && view.review.as_ref().is_some_and(|review| review.outcome().holds()) {
+    lines.extend(
+        view.summary
+            .reason
+            .iter()
+            .map(|reason| text!("Reason: {}", quoted(reason.text()))),
+    );
+    lines.extend(
+        view.review
+            .iter()
+            .flat_map(|review| review_lines(review))
+            .map(Text::from),
+    );
+    if view.summary.id.is_none()
+        && view
+            .review
+            .as_ref()
+            .is_some_and(|review| review.outcome().holds())
+    {
         lines.push("So the change would wait for a person.".into());
     }
-    let names = Topology { topics: view.topics.clone(), ..Topology::default() };
+    let names = Topology {
+        topics: view.topics.clone(),
+        ..Topology::default()
+    };
     let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if let Some((_, old)) = &view.replaces {
         text.push(&difference(old, &view.plan, &names, style));
@@ -85,15 +130,25 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     text.push("\n");
     text.push(&plan_text(&view.plan, view.summary.id, &names, style));
     match &view.effect {
-        Some(effect) => text.push(&format!("\n{}", effect_table(&view.plan.preview, effect, style))),
+        Some(effect) => text.push(&format!(
+            "\n{}",
+            effect_table(&view.plan.preview, effect, style)
+        )),
         None if view.plan.request.demotes_or_promotes() => {}
-        None if view.summary.status == ChangeStatus::Done && view.plan.tanist_setting().is_none() => {
-            let line = "Tanist measures the effect some minutes after the end, if nothing else happens meanwhile.";
+        None if view.summary.status == ChangeStatus::Done
+            && view.plan.tanist_setting().is_none() =>
+        {
+            let line = "Tanist measures the effect some minutes after the end, if nothing else happens \
+                        meanwhile.";
             text.push(&text!("\n{}", wrap(line, style)));
         }
         None => {}
     }
-    let next = view.summary.id.map(|id| next_commands(id, view)).unwrap_or_default();
+    let next = view
+        .summary
+        .id
+        .map(|id| next_commands(id, view))
+        .unwrap_or_default();
     if !next.is_empty() {
         text.push("\n");
         text.extend(next.iter().map(|line| wrap(line, style)));
@@ -103,8 +158,16 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
 
 /// Says how far a change is, and how to see more.
 pub(super) fn open_change(summary: &ChangeSummary) -> Text {
-    let details = summary.id.map(|id| text!(" Details: {}", actions::show_change(id))).unwrap_or_default();
-    text!("{}: {}{}", change_line(summary), request_text(&summary.request), details)
+    let details = summary
+        .id
+        .map(|id| text!(" Details: {}", actions::show_change(id)))
+        .unwrap_or_default();
+    text!(
+        "{}: {}{}",
+        change_line(summary),
+        request_text(&summary.request),
+        details
+    )
 }
 
 /// Returns how far a change is, in one line.
@@ -118,18 +181,35 @@ fn name(id: Option<ChangeId>) -> String {
 
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
 pub fn change_status(change: &ChangeSummary) -> Text {
-    let copied =
-        change.copying.map(|(left, total)| format!("; {} of {total} partitions are copied", total - left.min(total)));
-    let copied = copied.unwrap_or_default();
-    let slower = change.throttle_bytes_per_s.map_or_else(String::new, |rate| {
-        format!(", at most {}/s per broker because other replicas have fallen behind", bytes_text(rate))
+    let copied = change.copying.map(|(left, total)| {
+        format!(
+            "; {} of {total} partitions are copied",
+            total - left.min(total)
+        )
     });
+    let copied = copied.unwrap_or_default();
+    let slower = change
+        .throttle_bytes_per_s
+        .map_or_else(String::new, |rate| {
+            format!(
+                ", at most {}/s per broker because other replicas have fallen behind",
+                bytes_text(rate)
+            )
+        });
     let copies_on: Text = match &change.waits {
         None => "".into(),
-        Some(ChangeWait::ObserveOnly) => ", but copying continues, because Tanist only observes".into(),
-        Some(_) => text!(", but copying continues until somebody runs `{}`", actions::resume()),
+        Some(ChangeWait::ObserveOnly) => {
+            ", but copying continues, because Tanist only observes".into()
+        }
+        Some(_) => text!(
+            ", but copying continues until somebody runs `{}`",
+            actions::resume()
+        ),
     };
-    let newer = change.replaced_by.map(|newer| format!(" {newer} replaces it.")).unwrap_or_default();
+    let newer = change
+        .replaced_by
+        .map(|newer| format!(" {newer} replaces it."))
+        .unwrap_or_default();
     match &change.status {
         ChangeStatus::AwaitingApproval { doubt, .. } => {
             let because = match (doubt, &change.waits) {
@@ -141,32 +221,63 @@ pub fn change_status(change: &ChangeSummary) -> Text {
             };
             let approved = match change.approvals.len() {
                 0 => String::new(),
-                _ => format!("; {} approved it", join_and(change.approvals.iter().map(|person| escape(&person.0)))),
+                _ => format!(
+                    "; {} approved it",
+                    join_and(change.approvals.iter().map(|person| escape(&person.0)))
+                ),
             };
-            text!("waits for the approval of {}{approved}{because}", sentences::people(change.approvals_needed))
+            text!(
+                "waits for the approval of {}{approved}{because}",
+                sentences::people(change.approvals_needed)
+            )
         }
         ChangeStatus::Running => {
-            let left = change.seconds_left.map(|seconds| duration_text(Duration::from_secs(seconds)));
-            let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();
+            let left = change
+                .seconds_left
+                .map(|seconds| duration_text(Duration::from_secs(seconds)));
+            let left = left
+                .map(|left| format!(", about {left} left"))
+                .unwrap_or_default();
             match &change.waits {
                 None => text!("is running{copied}{left}{slower}"),
-                Some(ChangeWait::ObserveOnly) => text!("waits, because Tanist only observes{copied}"),
-                Some(ChangeWait::TanistPaused) => text!("waits until somebody runs `{}`{copied}", actions::resume()),
+                Some(ChangeWait::ObserveOnly) => {
+                    text!("waits, because Tanist only observes{copied}")
+                }
+                Some(ChangeWait::TanistPaused) => {
+                    text!("waits until somebody runs `{}`{copied}", actions::resume())
+                }
                 Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
-                Some(ChangeWait::Review) => text!("waits until the language model has checked the house rules"),
+                Some(ChangeWait::Review) => {
+                    text!("waits until the language model has checked the house rules")
+                }
                 Some(ChangeWait::Held(why)) => {
-                    text!("waits: {}{copied}", sentences::inaction(why, &TopicNames::default()))
+                    text!(
+                        "waits: {}{copied}",
+                        sentences::inaction(why, &TopicNames::default())
+                    )
                 }
             }
         }
         ChangeStatus::Paused { by, reason } => {
-            text!("is paused by {} ({}){}{copied}", escape(&by.0), quoted(reason), copies_on)
+            text!(
+                "is paused by {} ({}){}{copied}",
+                escape(&by.0),
+                quoted(reason),
+                copies_on
+            )
         }
         ChangeStatus::Done => "is done".into(),
         ChangeStatus::Rejected { by, reason } => {
-            text!("was rejected by {} ({}){}", escape(&by.0), quoted(reason), copies_on)
+            text!(
+                "was rejected by {} ({}){}",
+                escape(&by.0),
+                quoted(reason),
+                copies_on
+            )
         }
-        ChangeStatus::Expired => text!("has expired, because too few people approved it in time{newer}"),
+        ChangeStatus::Expired => {
+            text!("has expired, because too few people approved it in time{newer}")
+        }
         ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. } => {
             text!("has stopped: {}{newer}", why_stopped(&change.status))
         }
@@ -177,7 +288,11 @@ pub fn change_status(change: &ChangeSummary) -> Text {
 pub(super) fn why_stopped(status: &ChangeStatus) -> Text {
     match status {
         ChangeStatus::OutOfDate { why } => refusal_text(why),
-        ChangeStatus::Failed { step, kafka_message: Some(message), .. } => {
+        ChangeStatus::Failed {
+            step,
+            kafka_message: Some(message),
+            ..
+        } => {
             text!("Kafka refused step {step}: {}", escape(message))
         }
         ChangeStatus::Failed { step, refusal, .. } => {
@@ -192,20 +307,31 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
     let end = || text!("End it: {}", actions::reject_change(id));
     match &view.summary.status {
         ChangeStatus::AwaitingApproval { .. } => {
-            vec![text!("Start it: {}", actions::approve_change(id)), text!("Reject it: {}", actions::reject_change(id))]
+            vec![
+                text!("Start it: {}", actions::approve_change(id)),
+                text!("Reject it: {}", actions::reject_change(id)),
+            ]
         }
         ChangeStatus::Running => vec![
             text!("Progress: {}", actions::show_change(id)),
             text!("Stop copying for a while: {}", actions::pause_change(id)),
             end(),
         ],
-        ChangeStatus::Paused { .. } => vec![text!("Continue: {}", actions::resume_change(id)), end()],
+        ChangeStatus::Paused { .. } => {
+            vec![text!("Continue: {}", actions::resume_change(id)), end()]
+        }
         ChangeStatus::Failed { .. } => vec![text!("What happened: {}", actions::records_of(id))],
         ChangeStatus::Done if view.plan.can_undo() => {
-            vec![text!("Undo it: {}", actions::change(&ChangeRequest::Undo { change: id }))]
+            vec![text!(
+                "Undo it: {}",
+                actions::change(&ChangeRequest::Undo { change: id })
+            )]
         }
         ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } => {
-            vec![text!("Request it again: {}", actions::change(&view.plan.request))]
+            vec![text!(
+                "Request it again: {}",
+                actions::change(&view.plan.request)
+            )]
         }
         ChangeStatus::Done | ChangeStatus::Rejected { .. } => Vec::new(),
     }
@@ -214,20 +340,38 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
 /// Says what a record tells about a change.
 pub fn change_record(record: &ChangeRecord) -> Text {
     match record {
-        ChangeRecord::Requested { plan, by, reason, .. } => {
-            let reason =
-                reason.as_ref().map(|reason| format!(" Reason: {}", quoted(reason.text()))).unwrap_or_default();
-            text!("{} requested a change: {}{reason}", escape(by.name()), request_text(&plan.request))
+        ChangeRecord::Requested {
+            plan, by, reason, ..
+        } => {
+            let reason = reason
+                .as_ref()
+                .map(|reason| format!(" Reason: {}", quoted(reason.text())))
+                .unwrap_or_default();
+            text!(
+                "{} requested a change: {}{reason}",
+                escape(by.name()),
+                request_text(&plan.request)
+            )
         }
-        ChangeRecord::Approved { by, against_rule: true, .. } => {
-            text!("{} approved the change against the language model's objection", escape(&by.0))
+        ChangeRecord::Approved {
+            by,
+            against_rule: true,
+            ..
+        } => {
+            text!(
+                "{} approved the change against the language model's objection",
+                escape(&by.0)
+            )
         }
         ChangeRecord::Approved { by, .. } => text!("{} approved the change", escape(&by.0)),
         ChangeRecord::StatusChanged { status, by, .. } => match (status, by) {
             (ChangeStatus::Running, Some(by)) => text!("{} resumed the change", escape(&by.0)),
             (ChangeStatus::Running, _) => "the change continues".into(),
             (ChangeStatus::AwaitingApproval { doubt, .. }, _) => {
-                text!("the change waits for a person, because {}", hold_reason(doubt.unwrap_or(HoldReason::Vetoed)))
+                text!(
+                    "the change waits for a person, because {}",
+                    hold_reason(doubt.unwrap_or(HoldReason::Vetoed))
+                )
             }
             (ChangeStatus::Paused { by, reason }, _) => {
                 text!("{} paused the change: {}", escape(&by.0), quoted(reason))
@@ -237,12 +381,20 @@ pub fn change_record(record: &ChangeRecord) -> Text {
             }
             (ChangeStatus::Done, _) => "the change is done".into(),
             (ChangeStatus::Expired, _) => "the change has expired".into(),
-            (ChangeStatus::OutOfDate { why }, _) => text!("the change has stopped: {}", refusal_text(why)),
-            (ChangeStatus::Failed { step, .. }, _) => text!("the change has stopped at step {step}"),
+            (ChangeStatus::OutOfDate { why }, _) => {
+                text!("the change has stopped: {}", refusal_text(why))
+            }
+            (ChangeStatus::Failed { step, .. }, _) => {
+                text!("the change has stopped at step {step}")
+            }
         },
         ChangeRecord::Began { .. } => "the change begins".into(),
-        ChangeRecord::Measured { effect } if effect.worse.is_empty() => "the change has made nothing worse".into(),
-        ChangeRecord::Measured { effect } => text!("the change has made things worse: {}", worse_text(effect)),
+        ChangeRecord::Measured { effect } if effect.worse.is_empty() => {
+            "the change has made nothing worse".into()
+        }
+        ChangeRecord::Measured { effect } => {
+            text!("the change has made things worse: {}", worse_text(effect))
+        }
     }
 }
 
@@ -259,7 +411,10 @@ mod tests {
     use tanist_model::plan::Risk;
 
     fn view(status: ChangeStatus, waits: Option<ChangeWait>) -> ChangeView {
-        let request = ChangeRequest::Balance { what: BalanceGoal::Replicas, bytes_max: None };
+        let request = ChangeRequest::Balance {
+            what: BalanceGoal::Replicas,
+            bytes_max: None,
+        };
         let plan = ChangePlan {
             request: request.clone(),
             risk: Risk::Costly,
@@ -287,8 +442,14 @@ mod tests {
 
     #[test]
     fn change_shows_how_to_pause_continue_and_end_it() {
-        let paused = ChangeStatus::Paused { by: Person("ada".to_owned()), reason: "too slow".to_owned() };
-        let views = [view(ChangeStatus::Running, None), view(paused, Some(ChangeWait::TanistPaused))];
+        let paused = ChangeStatus::Paused {
+            by: Person("ada".to_owned()),
+            reason: "too slow".to_owned(),
+        };
+        let views = [
+            view(ChangeStatus::Running, None),
+            view(paused, Some(ChangeWait::TanistPaused)),
+        ];
         expect![[r#"
             chg-31, requested by ada, is running; 3 of 12 partitions are copied, about 1 min left
 

@@ -1,4 +1,5 @@
-//! Requested changes: the request in fixed words, what the plan does and costs, and why there is no plan.
+//! Requested changes: the request in fixed words, what the plan does and costs, and why there is no
+//! plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,16 +7,16 @@ use std::time::Duration;
 use super::Style;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, quoted,
-    similar_text, wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas,
+    named_partitions, quoted, similar_text, wrap,
 };
 use super::requests::request_text;
 use crate::{Text, actions, text};
 use tanist_model::broker_setting::broker_setting;
 use tanist_model::change::{
-    BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeView,
-    ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, ReplicaChange, RetentionForecast, SettingChange,
-    SettingOwner, TopicOwner, TopicToCreate,
+    BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep,
+    ChangeView, ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, ReplicaChange,
+    RetentionForecast, SettingChange, SettingOwner, TopicOwner, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::people::PersonSetting;
@@ -29,37 +30,85 @@ const MOVES_MAX: usize = 8;
 /// Sentences name at most this many brokers or topics.
 const NAMES_MAX: usize = 8;
 
-/// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the topics.
-pub(super) fn plan_text(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology, style: Style) -> Text {
+/// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the
+/// topics.
+pub(super) fn plan_text(
+    plan: &ChangePlan,
+    id: Option<ChangeId>,
+    names: &Topology,
+    style: Style,
+) -> Text {
     let lines = plan_lines(plan, undo_text(plan, Some(undo_action(plan, id))), names);
-    text!("{}\n{}", wrap(&request_text(&plan.request), style), labelled(lines, style))
+    text!(
+        "{}\n{}",
+        wrap(&request_text(&plan.request), style),
+        labelled(lines, style)
+    )
 }
 
 /// Returns what differs between the plan that people have seen and the one that replaces it.
-pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, style: Style) -> Text {
-    let [old, new] = [old, new].map(|plan| plan_lines(plan, undo_text(plan, Some(undo_action(plan, None))), names));
-    let only = |lines: &[(&str, Text)], others: &[(&str, Text)], label: &'static str| -> Vec<(&str, Text)> {
-        lines.iter().filter(|line| !others.contains(line)).map(|(_, line)| (label, line.clone())).collect()
+pub(super) fn difference(
+    old: &ChangePlan,
+    new: &ChangePlan,
+    names: &Topology,
+    style: Style,
+) -> Text {
+    let [old, new] = [old, new]
+        .map(|plan| plan_lines(plan, undo_text(plan, Some(undo_action(plan, None))), names));
+    let only = |lines: &[(&str, Text)],
+                others: &[(&str, Text)],
+                label: &'static str|
+     -> Vec<(&str, Text)> {
+        lines
+            .iter()
+            .filter(|line| !others.contains(line))
+            .map(|(_, line)| (label, line.clone()))
+            .collect()
     };
-    labelled([only(&old, &new, "before"), only(&new, &old, "now")].concat(), style)
+    labelled(
+        [only(&old, &new, "before"), only(&new, &old, "now")].concat(),
+        style,
+    )
 }
 
-/// Returns what a change does and costs, each line with its label. Leaves out the command that undoes it.
+/// Returns what a change does and costs, each line with its label. Leaves out the command that
+/// undoes it.
 pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
-    let names = Topology { topics: view.topics.clone(), ..Topology::default() };
+    let names = Topology {
+        topics: view.topics.clone(),
+        ..Topology::default()
+    };
     let mut lines = plan_lines(&view.plan, undo_text(&view.plan, None), &names);
-    lines.extend(view.summary.reason.iter().map(|reason| ("reason", quoted(reason.text()).into())));
-    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line.into())));
+    lines.extend(
+        view.summary
+            .reason
+            .iter()
+            .map(|reason| ("reason", quoted(reason.text()).into())),
+    );
+    lines.extend(
+        view.review
+            .iter()
+            .flat_map(|review| super::review_lines(review))
+            .map(|line| ("review", line.into())),
+    );
     lines
 }
 
-pub(super) fn plan_lines(plan: &ChangePlan, undo: Option<Text>, names: &Topology) -> Vec<(&'static str, Text)> {
+pub(super) fn plan_lines(
+    plan: &ChangePlan,
+    undo: Option<Text>,
+    names: &Topology,
+) -> Vec<(&'static str, Text)> {
     let mut lines: Vec<(&str, Text)> = Vec::new();
     lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
     lines.extend(costs(plan).into_iter().map(|line| ("costs", line.into())));
     lines.extend(safety(plan, names).map(|line| ("safety", line.into())));
     lines.extend(undo.map(|line| ("undo", line)));
-    lines.extend(plan.warnings.iter().map(|warning| ("warning", warning_text(warning, names))));
+    lines.extend(
+        plan.warnings
+            .iter()
+            .map(|warning| ("warning", warning_text(warning, names))),
+    );
     lines
 }
 
@@ -73,21 +122,23 @@ fn undo_action(plan: &ChangePlan, id: Option<ChangeId>) -> Text {
         ChangeRequest::Return { broker } if plan.steps.is_empty() => {
             actions::change(&ChangeRequest::Drain { broker: *broker })
         }
-        ChangeRequest::TanistSetting { .. } => {
-            plan.tanist_setting().map(|(name, from, _)| actions::set(name, from.as_deref())).unwrap_or_default()
-        }
+        ChangeRequest::TanistSetting { .. } => plan
+            .tanist_setting()
+            .map(|(name, from, _)| actions::set(name, from.as_deref()))
+            .unwrap_or_default(),
         _ if plan.risk == Risk::DataLoss => by_id,
         request => request.opposite().as_ref().map_or(by_id, actions::change),
     }
 }
 
-/// Says how to undo a change, and what that cannot restore. Without the action, says only the latter.
+/// Says how to undo a change, and what that cannot restore. Without the action, says only the
+/// latter.
 fn undo_text(plan: &ChangePlan, action: Option<Text>) -> Option<Text> {
     match &plan.request {
         ChangeRequest::Return { .. } | ChangeRequest::TanistSetting { .. } => action,
-        _ if !plan.can_undo() => {
-            Some(text!("Not possible: Kafka cannot remove partitions, and Tanist deletes no topics."))
-        }
+        _ if !plan.can_undo() => Some(text!(
+            "Not possible: Kafka cannot remove partitions, and Tanist deletes no topics."
+        )),
         _ if plan.risk == Risk::DataLoss => {
             let undo = action.map_or_else(|| text!("An undo"), |action| text!("`{}`", action));
             Some(undo + " restores the setting, but not the records.")
@@ -104,7 +155,8 @@ pub(super) fn labelled(rows: Vec<(&str, Text)>, style: Style) -> Text {
         last = label;
         // The label must survive the line breaks, which join the words with one space.
         let wrapped = wrap(&text!("          {}", line), style);
-        text += &wrapped.map_start(|start| format!("  {shown:<8}{}", start.get(10..).unwrap_or_default()));
+        text += &wrapped
+            .map_start(|start| format!("  {shown:<8}{}", start.get(10..).unwrap_or_default()));
     }
     text
 }
@@ -115,8 +167,9 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
     let mut lines: Vec<Text> = Vec::new();
     if let (ChangeRequest::Return { broker }, []) = (&plan.request, plan.steps.as_slice()) {
         lines.push(text!(
-            "{broker} can get new replicas again. Its old ones do not move back: they have changed since, or \
-             the disk of {broker} has too little space. To move others there: {}",
+            "{broker} can get new replicas again. Its old ones do not move back: they have \
+             changed since, or the disk of {broker} has too little space. To move others there: \
+             {}",
             actions::balance(BalanceGoal::Replicas)
         ));
     }
@@ -128,22 +181,41 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
         match step {
             ChangeStep::Reassign { partitions } => {
                 for change in partitions {
-                    moved.entry(replicas_text(change)).or_default().push(change.partition);
+                    moved
+                        .entry(replicas_text(change))
+                        .or_default()
+                        .push(change.partition);
                 }
             }
             ChangeStep::MoveLeaders { partitions } => {
                 for change in partitions {
-                    let leader = change.to.first().map(ToString::to_string).unwrap_or_default();
-                    moved.entry(format!("{leader} leads")).or_default().push(change.partition);
+                    let leader = change
+                        .to
+                        .first()
+                        .map(ToString::to_string)
+                        .unwrap_or_default();
+                    moved
+                        .entry(format!("{leader} leads"))
+                        .or_default()
+                        .push(change.partition);
                 }
             }
             ChangeStep::CancelReassignments { partitions } => {
                 lines.push(text!("stops copying {}", topics.partitions(partitions)));
             }
             ChangeStep::ChangeSettings { settings } => {
-                lines.extend(settings.iter().filter_map(|change| setting_change(change, names)).map(Text::from));
+                lines.extend(
+                    settings
+                        .iter()
+                        .filter_map(|change| setting_change(change, names))
+                        .map(Text::from),
+                );
             }
-            ChangeStep::AddPartitions { topic, existing, replicas } => {
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            } => {
                 let name = topic_name(names, *topic);
                 lines.push(text!(
                     "{name} gets {}: {} instead of {existing}, each with {}",
@@ -152,10 +224,21 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                     factor_text(replicas)
                 ));
             }
-            ChangeStep::CreateTopic(TopicToCreate { name, replicas, settings }) => {
-                let settings = join_commas(settings.iter().map(|(name, value)| format!("{name}={value}")));
+            ChangeStep::CreateTopic(TopicToCreate {
+                name,
+                replicas,
+                settings,
+            }) => {
+                let settings = join_commas(
+                    settings
+                        .iter()
+                        .map(|(name, value)| format!("{name}={value}")),
+                );
                 let partitions = count_text(replicas.len(), "partition");
-                lines.push(text!("{name} gets {partitions}, each with {}; {settings}", factor_text(replicas)));
+                lines.push(text!(
+                    "{name} gets {partitions}, each with {}; {settings}",
+                    factor_text(replicas)
+                ));
             }
             ChangeStep::ChangeTanist { name, from, to } => {
                 let value = |value: &Option<String>| match value {
@@ -164,7 +247,9 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                 };
                 let decides = match (tanist_setting(name), PersonSetting::from_name(name)) {
                     (Some(setting), _) => setting.effect.to_owned(),
-                    (None, Some(PersonSetting::Role(person))) => format!("what {} may do", escape(&person.0)),
+                    (None, Some(PersonSetting::Role(person))) => {
+                        format!("what {} may do", escape(&person.0))
+                    }
                     (None, Some(PersonSetting::Token(person))) => {
                         let text = match to {
                             Some(_) => "gets a new token. An earlier one is no longer valid",
@@ -175,19 +260,31 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                     }
                     (None, None) => "nothing in this version".to_owned(),
                 };
-                lines.push(text!("{}: {} instead of {}. It decides {decides}.", escape(name), value(to), value(from)));
+                lines.push(text!(
+                    "{}: {} instead of {}. It decides {decides}.",
+                    escape(name),
+                    value(to),
+                    value(from)
+                ));
             }
         }
     }
     let mut moved: Vec<(String, Vec<PartitionId>)> = moved.into_iter().collect();
     moved.sort_by_key(|(what, partitions)| (std::cmp::Reverse(partitions.len()), what.clone()));
-    let rest: usize = moved.iter().skip(MOVES_MAX).map(|(_, partitions)| partitions.len()).sum();
+    let rest: usize = moved
+        .iter()
+        .skip(MOVES_MAX)
+        .map(|(_, partitions)| partitions.len())
+        .sum();
     for (what, partitions) in moved.into_iter().take(MOVES_MAX) {
         let partitions: PartitionSet = partitions.into_iter().collect();
         lines.push(text!("{what}: {}", topics.partitions(&partitions)));
     }
     if 0 < rest {
-        lines.push(text!("and {} (all of them: -o json)", count_text(rest, "more move")));
+        lines.push(text!(
+            "and {} (all of them: -o json)",
+            count_text(rest, "more move")
+        ));
     }
     lines
 }
@@ -209,22 +306,33 @@ fn factor_text(replicas: &[Vec<BrokerId>]) -> String {
 }
 
 fn topic_name(names: &Topology, topic: TopicId) -> String {
-    names.topics.get(&topic).map_or_else(|| topic.to_string(), |topic| escape(&topic.name))
+    names
+        .topics
+        .get(&topic)
+        .map_or_else(|| topic.to_string(), |topic| escape(&topic.name))
 }
 
 /// Returns `None` for throttles, which the costs contain.
 fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
     let (setting, name) = match change.owner {
         SettingOwner::Topic(topic) => (topic_setting(&change.name)?, topic_name(names, topic)),
-        SettingOwner::Broker(broker) => (&broker_setting(&change.name)?.setting, broker.to_string()),
-        SettingOwner::AllBrokers => (&broker_setting(&change.name)?.setting, "all brokers".to_owned()),
+        SettingOwner::Broker(broker) => {
+            (&broker_setting(&change.name)?.setting, broker.to_string())
+        }
+        SettingOwner::AllBrokers => (
+            &broker_setting(&change.name)?.setting,
+            "all brokers".to_owned(),
+        ),
     };
     let value = |value: &Option<String>| match value {
         Some(value) => setting_text(&change.name, value),
         None => "the default".to_owned(),
     };
     let (from, to) = (value(&change.from), value(&change.to));
-    Some(format!("{} of {name}: {to} instead of {from}. It decides {}.", change.name, setting.effect))
+    Some(format!(
+        "{} of {name}: {to} instead of {from}. It decides {}.",
+        change.name, setting.effect
+    ))
 }
 
 /// Returns a value with its unit: "604800000 (7 d)".
@@ -238,7 +346,9 @@ fn setting_text(name: &str, value: &str) -> String {
         (Some(ValidValues::Bytes { .. }), Some(bytes)) if 1_000_000 <= bytes => {
             format!("{shown} bytes ({})", bytes_text(bytes))
         }
-        (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-1" => "no limit".to_owned(),
+        (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-1" => {
+            "no limit".to_owned()
+        }
         _ => shown,
     }
 }
@@ -264,13 +374,19 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
         None => "copies an unknown number of bytes".to_owned(),
     };
     if let Some(seconds) = preview.seconds {
-        copy.push_str(&format!(" in about {}", duration_text(Duration::from_secs(seconds))));
+        copy.push_str(&format!(
+            " in about {}",
+            duration_text(Duration::from_secs(seconds))
+        ));
     }
     if let Some(rate) = preview.throttle_bytes_per_s {
         copy.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
     }
     let mut lines = vec![copy];
-    if let Some((broker, bytes)) = preview.busiest_broker.filter(|(_, bytes)| 1_000_000 <= *bytes) {
+    if let Some((broker, bytes)) = preview
+        .busiest_broker
+        .filter(|(_, bytes)| 1_000_000 <= *bytes)
+    {
         lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
     }
     lines.extend(preview.fullest_disk.as_ref().map(disk_text));
@@ -279,26 +395,45 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
 
 fn disk_text(disk: &DiskForecast) -> String {
     let (before, after) = (disk.percent_before, disk.percent_after);
-    format!("{} will have the fullest disk: {after} % used, now {before} %", disk.broker)
+    format!(
+        "{} will have the fullest disk: {after} % used, now {before} %",
+        disk.broker
+    )
 }
 
 fn retention_text(forecast: &RetentionForecast) -> String {
     if let Some(most) = forecast.deleted_bytes_max {
-        let likely = forecast.bytes_now.saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
-        let amount = if likely == 0 { "nothing".to_owned() } else { format!("about {}", bytes_text(likely)) };
-        let deletes = format!("Kafka deletes {amount} of {} on all disks together", bytes_text(forecast.bytes_now));
+        let likely = forecast
+            .bytes_now
+            .saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
+        let amount = if likely == 0 {
+            "nothing".to_owned()
+        } else {
+            format!("about {}", bytes_text(likely))
+        };
+        let deletes = format!(
+            "Kafka deletes {amount} of {} on all disks together",
+            bytes_text(forecast.bytes_now)
+        );
         return match most.saturating_sub(likely) {
             _ if most == 0 => format!("{deletes} yet, only later what exceeds the new limit"),
             more if more <= likely / 10 => format!("{deletes}, within minutes"),
             _ => format!(
-                "{deletes}{}. If traffic used to be lower or segments are small, it deletes up to {} within minutes",
-                if likely == 0 { " yet, only later what exceeds the new limit" } else { ", within minutes" },
+                "{deletes}{}. If traffic used to be lower or segments are small, it deletes up \
+                 to {} within minutes",
+                if likely == 0 {
+                    " yet, only later what exceeds the new limit"
+                } else {
+                    ", within minutes"
+                },
                 bytes_text(most)
             ),
         };
     }
-    let then =
-        forecast.bytes_then.map_or_else(|| "without limit".to_owned(), |then| format!("to {}", bytes_text(then)));
+    let then = forecast.bytes_then.map_or_else(
+        || "without limit".to_owned(),
+        |then| format!("to {}", bytes_text(then)),
+    );
     format!(
         "grows from {} {then} on all disks together, because {}/s arrive",
         bytes_text(forecast.bytes_now),
@@ -310,53 +445,85 @@ fn retention_text(forecast: &RetentionForecast) -> String {
 fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
     let changes = || {
         plan.steps.iter().flat_map(|step| match step {
-            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
+            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+                partitions.as_slice()
+            }
             _ => &[],
         })
     };
-    let now = |before: usize, after: usize| if before == after { String::new() } else { format!(" (now {before})") };
+    let now = |before: usize, after: usize| {
+        if before == after {
+            String::new()
+        } else {
+            format!(" (now {before})")
+        }
+    };
     let before = changes().map(|change| change.from.len()).min()?;
     let after = changes().map(|change| change.to.len()).min()?;
-    let mut parts = vec![format!("{}{}", count_text(after, "replica"), now(before, after))];
+    let mut parts = vec![format!(
+        "{}{}",
+        count_text(after, "replica"),
+        now(before, after)
+    )];
     if let Some((before, after)) = plan.preview.racks {
-        let now = if before == after { String::new() } else { format!(" (now {before})") };
+        let now = if before == after {
+            String::new()
+        } else {
+            format!(" (now {before})")
+        };
         parts.push(format!("in {}{now}", count_text(after, "rack")));
     }
     let topics: BTreeSet<TopicId> = changes().map(|change| change.partition.topic).collect();
-    let min_isr: BTreeSet<u16> = topics.iter().filter_map(|topic| names.topics.get(topic)?.min_isr).collect();
+    let min_isr: BTreeSet<u16> = topics
+        .iter()
+        .filter_map(|topic| names.topics.get(topic)?.min_isr)
+        .collect();
     let min_isr = match (min_isr.first(), min_isr.last()) {
-        (Some(lowest), Some(highest)) if lowest == highest => format!("; min.insync.replicas is {lowest}"),
+        (Some(lowest), Some(highest)) if lowest == highest => {
+            format!("; min.insync.replicas is {lowest}")
+        }
         (Some(lowest), Some(highest)) => format!("; min.insync.replicas is {lowest} to {highest}"),
         _ => String::new(),
     };
     let at_least = if 1 < topics.len() { "at least " } else { "" };
-    let leaders = plan
-        .preview
-        .leaders_percent
-        .map(|(before, after)| format!("; the broker with the most leaders has {after} % of the mean, now {before} %"));
-    Some(format!("{at_least}{}{min_isr}{}", parts.join(" "), leaders.unwrap_or_default()))
+    let leaders = plan.preview.leaders_percent.map(|(before, after)| {
+        format!("; the broker with the most leaders has {after} % of the mean, now {before} %")
+    });
+    Some(format!(
+        "{at_least}{}{min_isr}{}",
+        parts.join(" "),
+        leaders.unwrap_or_default()
+    ))
 }
 
 fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
     match warning {
         ChangeWarning::KeysMoveToOtherPartitions => {
-            "If the records have keys, new records of a key can go to another partition than the old ones. Consumers then \
-             read them in a different order.".into()
+            "If the records have keys, new records of a key can go to another partition than the \
+             old ones. Consumers then read them in a different order."
+                .into()
         }
         ChangeWarning::KeepsLeading { partitions } => text!(
-            "The leadership of {} stays where it is: no other replica is in sync and may lead, or Kafka is moving them.",
+            "The leadership of {} stays where it is: no other replica is in sync and may lead, \
+             or Kafka is moving them.",
             named_partitions(partitions)
         ),
         ChangeWarning::ConsumersMissRecords => {
-            "Consumers with auto.offset.reset=latest, which is the default, miss the first records of the new partitions: \
-             they notice them only after up to 5 minutes (metadata.max.age.ms). Before this change, restart them with \
-             auto.offset.reset=earliest. This does not affect partitions with a committed offset.".into()
+            "Consumers with auto.offset.reset=latest, which is the default, miss the first \
+             records of the new partitions: they notice them only after up to 5 minutes \
+             (metadata.max.age.ms). Before this change, restart them with \
+             auto.offset.reset=earliest. This does not affect partitions with a committed offset."
+                .into()
         }
         ChangeWarning::OwnedByApplication { application } => {
-            text!("This topic seems to belong to {}, which may not accept more partitions.", escape(application))
+            text!(
+                "This topic seems to belong to {}, which may not accept more partitions.",
+                escape(application)
+            )
         }
         ChangeWarning::NoCopyToSpare { replicas, min_isr } => text!(
-            "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one broker fails or restarts.",
+            "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one \
+             broker fails or restarts.",
             count_text(*replicas, "replica")
         ),
         ChangeWarning::FewerReplicas { wanted, replicas } => text!(
@@ -368,55 +535,73 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
             count_text(*partitions, "partition")
         ),
         ChangeWarning::DeletesRecords => {
-            "Kafka deletes records that the new value no longer keeps. They cannot be restored.".into()
+            "Kafka deletes records that the new value no longer keeps. They cannot be restored."
+                .into()
         }
         ChangeWarning::UncleanElections => {
-            "If no replica in sync is left, Kafka elects one that lacks records. These records are then lost. It does so \
-             at once for partitions without a leader.".into()
+            "If no replica in sync is left, Kafka elects one that lacks records. These records \
+             are then lost. It does so at once for partitions without a leader."
+                .into()
         }
         ChangeWarning::HotPartitions { partitions } => {
             let set: PartitionSet = partitions.iter().copied().collect();
             text!(
-                "Moving does not help {}: each has more load than a broker's fair share. Use more partitions or other keys.",
+                "Moving does not help {}: each has more load than a broker's fair share. Use \
+                 more partitions or other keys.",
                 TopicNames::from_topology(names).partitions(&set)
             )
         }
         ChangeWarning::OldValueUnknown => {
-            "Tanist cannot read the current value, so an undo returns the setting to its default.".into()
+            "Tanist cannot read the current value, so an undo returns the setting to its default."
+                .into()
         }
         ChangeWarning::MoreMoves { partitions } => text!(
-            "This change makes only the most useful moves. {} more should move: request the change again when this one \
-             is done.",
+            "This change makes only the most useful moves. {} more should move: request the \
+             change again when this one is done.",
             count_text(*partitions, "partition")
         ),
         ChangeWarning::ManyFiles => text!(
-            "Kafka begins a new file for each segment and keeps all of them open, so a busy broker can run out of file \
-             descriptors and stop. Use at least 10 minutes (segment.ms) and 16 MB (segment.bytes)."
+            "Kafka begins a new file for each segment and keeps all of them open, so a busy \
+             broker can run out of file descriptors and stop. Use at least 10 minutes \
+             (segment.ms) and 16 MB (segment.bytes)."
         ),
         ChangeWarning::RefusesTimestamps => {
-            text!("Producers get errors for records that are older or later than that, for example when they repeat old \
-             records.")
+            text!(
+                "Producers get errors for records that are older or later than that, for example \
+                 when they repeat old records."
+            )
         }
-        ChangeWarning::ForgetsCompleteCopies { partitions, brokers } => text!(
-            "Kafka then forgets which copies of {} are complete, and these partitions have no leader. Start {} before any \
-             other broker, or acknowledged records can be lost.",
+        ChangeWarning::ForgetsCompleteCopies {
+            partitions,
+            brokers,
+        } => text!(
+            "Kafka then forgets which copies of {} are complete, and these partitions have no \
+             leader. Start {} before any other broker, or acknowledged records can be lost.",
             named_partitions(partitions),
             join_and(brokers)
         ),
         ChangeWarning::SizesUnknown => "Tanist does not know how large some replicas are.".into(),
         ChangeWarning::RefusesLargeBatches => {
-            "Producers get errors for batches above the new limit. Make sure that all of them send smaller ones.".into()
+            "Producers get errors for batches above the new limit. Make sure that all of them \
+             send smaller ones."
+                .into()
         }
         ChangeWarning::FewerCopies => {
-            "Kafka then acknowledges writes with acks=all when fewer replicas have them. If their brokers fail, these \
-             records can be lost.".into()
+            "Kafka then acknowledges writes with acks=all when fewer replicas have them. If \
+             their brokers fail, these records can be lost."
+                .into()
         }
-        ChangeWarning::DiskFills { broker, within_s, fits_ms } => {
+        ChangeWarning::DiskFills {
+            broker,
+            within_s,
+            fits_ms,
+        } => {
             let fits = fits_ms.map_or_else(
                 || "Limit retention.bytes, or add disks.".to_owned(),
                 |fits| {
                     format!(
-                        "The longest time that leaves enough space is {}. Or limit retention.bytes, or add disks.",
+                        "The longest time that leaves enough space is {}. Or limit \
+                         retention.bytes, or add disks.",
                         duration_text(Duration::from_millis(fits))
                     )
                 },
@@ -426,24 +611,40 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
                 duration_text(Duration::from_secs(*within_s))
             )
         }
-        ChangeWarning::AllowsFastFailover => text!("{} {}", fast_failover::EXPLANATION, fast_failover::switch_off()),
+        ChangeWarning::AllowsFastFailover => text!(
+            "{} {}",
+            fast_failover::EXPLANATION,
+            fast_failover::switch_off()
+        ),
         ChangeWarning::EndsFailover => {
-            "Tanist then only watches. If a broker dies, clients wait until Kafka replaces its leaders, which takes about \
-             9 s or more. If only its disk hangs or clients cannot reach it, Kafka does nothing.".into()
+            "Tanist then only watches. If a broker dies, clients wait until Kafka replaces its \
+             leaders, which takes about 9 s or more. If only its disk hangs or clients cannot \
+             reach it, Kafka does nothing."
+                .into()
         }
         ChangeWarning::ChangedSince(since) => {
-            text!("Somebody has changed this since, so it stays as it is: {}.", changed_since(since))
+            text!(
+                "Somebody has changed this since, so it stays as it is: {}.",
+                changed_since(since)
+            )
         }
         ChangeWarning::InternalTopic => {
-            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it.".into()
+            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it."
+                .into()
         }
     }
 }
 
 fn changed_since(since: &ChangedSince) -> String {
-    let partitions =
-        (!since.partitions.is_empty()).then(|| format!("the replicas of {}", named_partitions(&since.partitions)));
-    join_commas(since.settings.iter().map(|setting| escape(setting)).chain(partitions))
+    let partitions = (!since.partitions.is_empty())
+        .then(|| format!("the replicas of {}", named_partitions(&since.partitions)));
+    join_commas(
+        since
+            .settings
+            .iter()
+            .map(|setting| escape(setting))
+            .chain(partitions),
+    )
 }
 
 /// Why there is no plan, and what people can do instead.
@@ -458,7 +659,11 @@ pub struct RefusalParts {
 
 /// Returns why there is no plan, and the nearest request that is possible.
 pub(super) fn refusal_text(refusal: &ChangeRefusal) -> Text {
-    let RefusalParts { why: mut text, instead, patch } = refusal_parts(refusal);
+    let RefusalParts {
+        why: mut text,
+        instead,
+        patch,
+    } = refusal_parts(refusal);
     text.extend(patch.map(|patch| format!("\n\n{patch}")));
     text.extend(instead.map(|instead| text!("\nYou can run: {}", instead)));
     text
@@ -470,7 +675,8 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
         | ChangeRefusal::InternalTopic { nearest, .. }
         | ChangeRefusal::OnlyForAllBrokers { nearest, .. }
         | ChangeRefusal::ReplicaDown { nearest, .. } => Some(nearest),
-        ChangeRefusal::TooFewBrokers { nearest, .. } | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
+        ChangeRefusal::TooFewBrokers { nearest, .. }
+        | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
         _ => None,
     };
     let patch = match refusal {
@@ -483,16 +689,26 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
         | ChangeRefusal::FewerRacks { excluded, .. } => excluded_text(excluded),
         _ => Text::default(),
     };
-    RefusalParts { why: reason(refusal) + &excluded, instead: nearest.map(|request| actions::change(request)), patch }
+    RefusalParts {
+        why: reason(refusal) + &excluded,
+        instead: nearest.map(|request| actions::change(request)),
+        patch,
+    }
 }
 
 fn excluded_text(excluded: &ExcludedBrokers) -> Text {
     let drained = excluded.drained.iter().map(|broker| {
         let command = actions::change(&ChangeRequest::Return { broker: *broker });
-        text!(" {broker} gets no replicas, because it is drained. To use it again: {}.", command)
+        text!(
+            " {broker} gets no replicas, because it is drained. To use it again: {}.",
+            command
+        )
     });
     let in_maintenance = excluded.maintenance.iter().map(|broker| {
-        text!(" {broker} gets no replicas during its maintenance. To end that: {}.", actions::end_maintenance(*broker))
+        text!(
+            " {broker} gets no replicas during its maintenance. To end that: {}.",
+            actions::end_maintenance(*broker)
+        )
     });
     drained.chain(in_maintenance).take(NAMES_MAX).collect()
 }
@@ -501,79 +717,128 @@ fn excluded_text(excluded: &ExcludedBrokers) -> Text {
 fn reason(refusal: &ChangeRefusal) -> Text {
     match refusal {
         ChangeRefusal::UnknownTopic { topic, similar } => {
-            text!("There is no topic {}.{}", topic.text(), similar_text(similar))
+            text!(
+                "There is no topic {}.{}",
+                topic.text(),
+                similar_text(similar)
+            )
         }
-        ChangeRefusal::UnknownPartition { topic, number } => text!("{} has no partition {number}.", topic.text()),
+        ChangeRefusal::UnknownPartition { topic, number } => {
+            text!("{} has no partition {number}.", topic.text())
+        }
         ChangeRefusal::UnknownBroker { broker, known } => {
             let more = known.len().saturating_sub(NAMES_MAX);
-            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-            text!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
+            let more = if more == 0 {
+                String::new()
+            } else {
+                format!(" and {more} more")
+            };
+            text!(
+                "There is no broker {}. Brokers: {}{more}.",
+                broker.0,
+                join_commas(known.iter().take(NAMES_MAX))
+            )
         }
         ChangeRefusal::UnknownSetting { name, similar } => {
-            text!("Tanist cannot change the setting {}.{}", escape(name), similar_text(similar))
+            text!(
+                "Tanist cannot change the setting {}.{}",
+                escape(name),
+                similar_text(similar)
+            )
         }
-        ChangeRefusal::InvalidValue { name, value, allowed } => {
-            text!("{} is no valid value for {}. Allowed: {allowed}.", escape(value), escape(name))
+        ChangeRefusal::InvalidValue {
+            name,
+            value,
+            allowed,
+        } => {
+            text!(
+                "{} is no valid value for {}. Allowed: {allowed}.",
+                escape(value),
+                escape(name)
+            )
         }
-        ChangeRefusal::OnlyForAllBrokers { name, .. } => text!("{name} must be the same on all brokers."),
+        ChangeRefusal::OnlyForAllBrokers { name, .. } => {
+            text!("{name} must be the same on all brokers.")
+        }
         ChangeRefusal::UnknownChange { change } => {
-            text!("There is no change {change} that was carried out: see `{}`.", actions::list_changes())
+            text!(
+                "There is no change {change} that was carried out: see `{}`.",
+                actions::list_changes()
+            )
         }
         ChangeRefusal::TopicNameCollides { topic, existing } => text!(
-            "Kafka refuses the name {} beside {}, because its metrics write \".\" as \"_\": choose another name.",
+            "Kafka refuses the name {} beside {}, because its metrics write \".\" as \"_\": \
+             choose another name.",
             topic.text(),
             escape(existing)
         ),
         ChangeRefusal::TopicExists { topic } => text!("The topic {} exists already.", topic.text()),
-        ChangeRefusal::NothingToChange => "Nothing would change: everything is already as requested.".into(),
+        ChangeRefusal::NothingToChange => {
+            "Nothing would change: everything is already as requested.".into()
+        }
         ChangeRefusal::FewerPartitions { current } => text!(
-            "The topic has {}, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.",
+            "The topic has {}, and Kafka cannot remove any. Create a new topic instead, and let \
+             the clients move to it.",
             count_text(*current, "partition")
         ),
         ChangeRefusal::PlanTooLarge { partitions, limit } => text!(
-            "This would move {partitions} partitions, and one change can move {limit}. Move them in parts with `tanist \
-             change reassign`."
+            "This would move {partitions} partitions, and one change can move {limit}. Move them \
+             in parts with `tanist change reassign`."
         ),
         ChangeRefusal::TooManyPartitions { limit, .. } => {
-            text!("One change can create 1 to {limit} partitions (setting act.max_partitions_per_request).")
+            text!(
+                "One change can create 1 to {limit} partitions (setting \
+                 act.max_partitions_per_request)."
+            )
         }
         ChangeRefusal::FixedPartitions { topic } => text!(
-            "The number of partitions of {} must not change. Otherwise, Kafka no longer finds what it has stored there, \
-             such as the offsets of consumer groups.",
+            "The number of partitions of {} must not change. Otherwise, Kafka no longer finds \
+             what it has stored there, such as the offsets of consumer groups.",
             topic.text()
         ),
-        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => text!(
-            "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower the replication factor.",
+        ChangeRefusal::TooFewBrokers {
+            topic,
+            needed,
+            available,
+            ..
+        } => text!(
+            "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower \
+             the replication factor.",
             escape(topic),
             count_text(*needed, "broker"),
             count_text(*needed, "replica")
         ),
         ChangeRefusal::FactorTooLow { lowest, .. } => text!(
-            "Each partition must keep at least {}, because min.insync.replicas is {lowest}. To have fewer, lower \
-             min.insync.replicas first.",
+            "Each partition must keep at least {}, because min.insync.replicas is {lowest}. To \
+             have fewer, lower min.insync.replicas first.",
             count_text(*lowest, "replica")
         ),
         ChangeRefusal::DiskWouldFill { broker, percent } => text!(
-            "The disk of {broker} would be {percent} % full, and the limit is 85 %. Shorten the retention of large topics, \
-             or add brokers or disks."
+            "The disk of {broker} would be {percent} % full, and the limit is 85 %. Shorten the \
+             retention of large topics, or add brokers or disks."
         ),
         ChangeRefusal::TooLittleDisk { partitions, .. } => text!(
-            "{} would fill a disk above 85 % on every broker where it would be as safe as now. Shorten the retention of large \
-             topics, or add brokers or disks.",
+            "{} would fill a disk above 85 % on every broker where it would be as safe as now. \
+             Shorten the retention of large topics, or add brokers or disks.",
             named_partitions(partitions)
         ),
         ChangeRefusal::FewerRacks { partitions, .. } => text!(
-            "{} would have replicas in fewer racks than now, and so be less safe. Add a broker in another rack.",
+            "{} would have replicas in fewer racks than now, and so be less safe. Add a broker \
+             in another rack.",
             named_partitions(partitions)
         ),
         ChangeRefusal::InvalidReplicas { topic, number } => {
             text!(
-                "The replicas of {}-{number} are not valid: list at least one broker, and each only once.",
+                "The replicas of {}-{number} are not valid: list at least one broker, and each \
+                 only once.",
                 topic.text()
             )
         }
         ChangeRefusal::InternalTopic { topic, .. } => {
-            text!("{} belongs to Kafka itself. Consumer groups and transactions depend on it.", topic.text())
+            text!(
+                "{} belongs to Kafka itself. Consumer groups and transactions depend on it.",
+                topic.text()
+            )
         }
         ChangeRefusal::OwnedByTool { topic, tool, .. } => {
             let tool = match tool {
@@ -581,22 +846,29 @@ fn reason(refusal: &ChangeRefusal) -> Text {
                 TopicOwner::Terraform => "Terraform",
             };
             let topic = topic.text();
-            text!("{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:")
+            text!(
+                "{tool} manages {topic} (setting change.owners) and would undo the change. \
+                 Change it there:"
+            )
         }
         ChangeRefusal::NotDrained { broker } => text!(
-            "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: {}",
+            "Tanist has not drained {broker}, so it does not know which replicas to move back. \
+             To use the broker again: {}",
             actions::balance(BalanceGoal::Replicas)
         ),
         ChangeRefusal::NotDemoted { broker } => {
-            text!("{broker} is not demoted. To spread the leaders evenly: {}", actions::balance_leaders())
+            text!(
+                "{broker} is not demoted. To spread the leaders evenly: {}",
+                actions::balance_leaders()
+            )
         }
         ChangeRefusal::InMaintenance { broker } => text!(
             "{broker} is in maintenance, so it gets no leadership. To end that: {}",
             actions::end_maintenance(*broker)
         ),
         ChangeRefusal::CannotUndo { change } => text!(
-            "{change} cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no \
-             topics."
+            "{change} cannot be undone: it has created partitions. Kafka cannot remove \
+             partitions, and Tanist deletes no topics."
         ),
         ChangeRefusal::OnlyForAdmins => {
             text!(
@@ -606,36 +878,55 @@ fn reason(refusal: &ChangeRefusal) -> Text {
             )
         }
         ChangeRefusal::Unhealthy { partitions } => text!(
-            "{} cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: \
-             see `{}`.",
+            "{} cannot change now, because replicas are missing or Kafka is moving them. Try \
+             again when they are healthy: see `{}`.",
             named_partitions(partitions),
             actions::risks()
         ),
-        ChangeRefusal::ReplicaDown { broker, partitions, .. } => text!(
-            "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Bring \
-             {broker} back, or replace its replicas first.",
+        ChangeRefusal::ReplicaDown {
+            broker, partitions, ..
+        } => text!(
+            "{broker} is down and has a replica of {}. Kafka could not finish this change until \
+             {broker} returns. Bring {broker} back, or replace its replicas first.",
             named_partitions(partitions)
         ),
         ChangeRefusal::ChangedSince(since) => {
-            text!("There is nothing to undo, because somebody has changed this since: {}.", changed_since(since))
+            text!(
+                "There is nothing to undo, because somebody has changed this since: {}.",
+                changed_since(since)
+            )
         }
         ChangeRefusal::NotEnded { change } => {
-            text!("{change} has not ended yet. End it first: {}", actions::reject_change(*change))
+            text!(
+                "{change} has not ended yet. End it first: {}",
+                actions::reject_change(*change)
+            )
         }
         ChangeRefusal::SingleNode => super::sentences::SINGLE_NODE.into(),
         ChangeRefusal::ChangeIsRunning { change } => text!(
-            "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: {}",
+            "{change} is not complete, and Tanist could not end it in mode observe. Pause or \
+             reject it first: {}",
             actions::pause_change(*change)
         ),
-        ChangeRefusal::ClusterChanged => "The cluster has changed meanwhile. Request the change again.".into(),
+        ChangeRefusal::ClusterChanged => {
+            "The cluster has changed meanwhile. Request the change again.".into()
+        }
         ChangeRefusal::BrokerDown { broker } => {
             text!("{broker} has been down for too long to get replicas. Request the change again.")
         }
-        ChangeRefusal::TooManyOpenChanges => text!("Too many changes are open. End some: {}", actions::list_changes()),
+        ChangeRefusal::TooManyOpenChanges => text!(
+            "Too many changes are open. End some: {}",
+            actions::list_changes()
+        ),
         ChangeRefusal::TooManySuggestions => {
-            "Assistants have suggested 20 changes within an hour. Wait, or ask a person to request this one.".into()
+            "Assistants have suggested 20 changes within an hour. Wait, or ask a person to \
+             request this one."
+                .into()
         }
-        ChangeRefusal::ClusterUnknown => text!("Tanist does not know the cluster yet: see `{}`.", actions::status()),
+        ChangeRefusal::ClusterUnknown => text!(
+            "Tanist does not know the cluster yet: see `{}`.",
+            actions::status()
+        ),
     }
 }
 
@@ -655,9 +946,21 @@ mod tests {
     }
 
     fn text(plan: &ChangePlan, id: Option<ChangeId>) -> String {
-        let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
-        plan_text(plan, id, &Topology { topics: [(ORDERS, topic)].into(), ..Topology::default() }, Style::plain(100))
-            .plain()
+        let topic = Topic {
+            name: "orders".to_owned(),
+            internal: false,
+            min_isr: Some(2),
+        };
+        plan_text(
+            plan,
+            id,
+            &Topology {
+                topics: [(ORDERS, topic)].into(),
+                ..Topology::default()
+            },
+            Style::plain(100),
+        )
+        .plain()
     }
 
     fn ids(brokers: &[i32]) -> Vec<BrokerId> {
@@ -665,24 +968,49 @@ mod tests {
     }
 
     fn change(number: i32, from: &[i32], to: &[i32]) -> ReplicaChange {
-        ReplicaChange { partition: PartitionId { topic: ORDERS, number }, from: ids(from), to: ids(to) }
+        ReplicaChange {
+            partition: PartitionId {
+                topic: ORDERS,
+                number,
+            },
+            from: ids(from),
+            to: ids(to),
+        }
     }
 
     fn plan(request: ChangeRequest, risk: Risk, steps: Vec<ChangeStep>) -> ChangePlan {
-        ChangePlan { request, risk, steps, finally: None, preview: ChangePreview::default(), warnings: Vec::new() }
+        ChangePlan {
+            request,
+            risk,
+            steps,
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings: Vec::new(),
+        }
     }
 
     #[test]
     fn plan_for_replicas_shows_moves_costs_and_safety() {
-        let request = ChangeRequest::Replicas { topic: topic(), count: 3, internal: false };
-        let partitions =
-            vec![change(0, &[1, 2], &[1, 2, 3]), change(1, &[2, 1], &[2, 1, 3]), change(2, &[1, 3], &[1, 3, 2])];
+        let request = ChangeRequest::Replicas {
+            topic: topic(),
+            count: 3,
+            internal: false,
+        };
+        let partitions = vec![
+            change(0, &[1, 2], &[1, 2, 3]),
+            change(1, &[2, 1], &[2, 1, 3]),
+            change(2, &[1, 3], &[1, 3, 2]),
+        ];
         let preview = ChangePreview {
             retention: None,
             bytes: Some(12_300_000_000),
             throttle_bytes_per_s: Some(50_000_000),
             seconds: Some(246),
-            fullest_disk: Some(DiskForecast { broker: BrokerId(3), percent_before: 40, percent_after: 47 }),
+            fullest_disk: Some(DiskForecast {
+                broker: BrokerId(3),
+                percent_before: 40,
+                percent_after: 47,
+            }),
             busiest_broker: Some((BrokerId(3), 8_200_000_000)),
             leaders_percent: None,
             racks: Some((2, 3)),
@@ -690,7 +1018,11 @@ mod tests {
         let plan = ChangePlan {
             preview,
             warnings: vec![ChangeWarning::SharedRacks { partitions: 1 }],
-            ..plan(request, Risk::Costly, vec![ChangeStep::Reassign { partitions }])
+            ..plan(
+                request,
+                Risk::Costly,
+                vec![ChangeStep::Reassign { partitions }],
+            )
         };
         expect![[r#"
             Set the replicas of topic orders to 3.
@@ -721,8 +1053,13 @@ mod tests {
             from: Some("604800000".to_owned()),
             to: Some("86400000".to_owned()),
         };
-        let steps = vec![ChangeStep::ChangeSettings { settings: vec![setting] }];
-        let plan = ChangePlan { warnings: vec![ChangeWarning::DeletesRecords], ..plan(request, Risk::DataLoss, steps) };
+        let steps = vec![ChangeStep::ChangeSettings {
+            settings: vec![setting],
+        }];
+        let plan = ChangePlan {
+            warnings: vec![ChangeWarning::DeletesRecords],
+            ..plan(request, Risk::DataLoss, steps)
+        };
         expect![[r#"
             Set retention.ms of topic orders to 1d.
 
@@ -737,12 +1074,21 @@ mod tests {
 
     #[test]
     fn return_without_moves_and_warnings_are_explained() {
-        let mut plan = plan(ChangeRequest::Return { broker: BrokerId(1) }, Risk::Reversible, Vec::new());
+        let mut plan = plan(
+            ChangeRequest::Return {
+                broker: BrokerId(1),
+            },
+            Risk::Reversible,
+            Vec::new(),
+        );
         let partitions = [("orders".to_owned(), [0, 1, 5].into())].into();
         plan.warnings = vec![
             ChangeWarning::RefusesLargeBatches,
             ChangeWarning::FewerCopies,
-            ChangeWarning::ChangedSince(ChangedSince { partitions, ..ChangedSince::default() }),
+            ChangeWarning::ChangedSince(ChangedSince {
+                partitions,
+                ..ChangedSince::default()
+            }),
         ];
         expect![[r#"
             Move the replicas back to broker 1.
@@ -764,13 +1110,35 @@ mod tests {
 
     #[test]
     fn plan_for_partitions_and_leaders_fits_on_a_screen() {
-        let request = ChangeRequest::Partitions { topic: topic(), count: PartitionCount::To(5) };
-        let step = ChangeStep::AddPartitions { topic: ORDERS, existing: 3, replicas: vec![ids(&[1, 2]), ids(&[2, 3])] };
-        let warnings = vec![ChangeWarning::KeysMoveToOtherPartitions, ChangeWarning::ConsumersMissRecords];
-        let more = ChangePlan { warnings, ..plan(request, Risk::Costly, vec![step]) };
-        let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
-        let partitions = (0..40).map(|number| change(number, &[1, 2], &[2, 1])).collect();
-        let mut leaders = plan(request, Risk::Reversible, vec![ChangeStep::MoveLeaders { partitions }]);
+        let request = ChangeRequest::Partitions {
+            topic: topic(),
+            count: PartitionCount::To(5),
+        };
+        let step = ChangeStep::AddPartitions {
+            topic: ORDERS,
+            existing: 3,
+            replicas: vec![ids(&[1, 2]), ids(&[2, 3])],
+        };
+        let warnings = vec![
+            ChangeWarning::KeysMoveToOtherPartitions,
+            ChangeWarning::ConsumersMissRecords,
+        ];
+        let more = ChangePlan {
+            warnings,
+            ..plan(request, Risk::Costly, vec![step])
+        };
+        let request = ChangeRequest::Balance {
+            what: BalanceGoal::Leaders,
+            bytes_max: None,
+        };
+        let partitions = (0..40)
+            .map(|number| change(number, &[1, 2], &[2, 1]))
+            .collect();
+        let mut leaders = plan(
+            request,
+            Risk::Reversible,
+            vec![ChangeStep::MoveLeaders { partitions }],
+        );
         leaders.preview.leaders_percent = Some((200, 104));
         expect![[r#"
             Give topic orders 5 partitions in total.
@@ -798,14 +1166,31 @@ mod tests {
 
     #[test]
     fn refusals_name_the_reason_and_the_nearest_request() {
-        let replicas = |count| Box::new(ChangeRequest::Replicas { topic: topic(), count, internal: true });
+        let replicas = |count| {
+            Box::new(ChangeRequest::Replicas {
+                topic: topic(),
+                count,
+                internal: true,
+            })
+        };
         let change = ChangeId(IncidentId(31));
-        let changed_since =
-            ChangedSince { settings: vec!["retention.ms of orders".to_owned()], ..ChangedSince::default() };
+        let changed_since = ChangedSince {
+            settings: vec!["retention.ms of orders".to_owned()],
+            ..ChangedSince::default()
+        };
         let refusals = [
-            ChangeRefusal::UnknownTopic { topic: topic(), similar: vec!["orders-v2".to_owned()] },
-            ChangeRefusal::UnknownBroker { broker: BrokerId(7), known: ids(&[1, 2, 3]) },
-            ChangeRefusal::UnknownSetting { name: "retention".to_owned(), similar: vec!["retention.ms".to_owned()] },
+            ChangeRefusal::UnknownTopic {
+                topic: topic(),
+                similar: vec!["orders-v2".to_owned()],
+            },
+            ChangeRefusal::UnknownBroker {
+                broker: BrokerId(7),
+                known: ids(&[1, 2, 3]),
+            },
+            ChangeRefusal::UnknownSetting {
+                name: "retention".to_owned(),
+                similar: vec!["retention.ms".to_owned()],
+            },
             ChangeRefusal::InvalidValue {
                 name: "retention.ms".to_owned(),
                 value: "soon".to_owned(),
@@ -817,23 +1202,44 @@ mod tests {
                 topic: "orders".to_owned(),
                 needed: 5,
                 available: 3,
-                excluded: ExcludedBrokers { drained: [BrokerId(4)].into(), maintenance: [BrokerId(5)].into() },
+                excluded: ExcludedBrokers {
+                    drained: [BrokerId(4)].into(),
+                    maintenance: [BrokerId(5)].into(),
+                },
                 nearest: Some(replicas(3)),
             },
-            ChangeRefusal::FactorTooLow { lowest: 2, nearest: Some(replicas(2)) },
-            ChangeRefusal::DiskWouldFill { broker: BrokerId(3), percent: 91 },
-            ChangeRefusal::OwnedByTool { topic: topic(), tool: TopicOwner::Strimzi, patch: "spec:\n".to_owned() },
-            ChangeRefusal::NotDrained { broker: BrokerId(3) },
+            ChangeRefusal::FactorTooLow {
+                lowest: 2,
+                nearest: Some(replicas(2)),
+            },
+            ChangeRefusal::DiskWouldFill {
+                broker: BrokerId(3),
+                percent: 91,
+            },
+            ChangeRefusal::OwnedByTool {
+                topic: topic(),
+                tool: TopicOwner::Strimzi,
+                patch: "spec:\n".to_owned(),
+            },
+            ChangeRefusal::NotDrained {
+                broker: BrokerId(3),
+            },
             ChangeRefusal::CannotUndo { change },
             ChangeRefusal::NotEnded { change },
             ChangeRefusal::ChangedSince(changed_since),
             ChangeRefusal::ReplicaDown {
                 broker: BrokerId(2),
                 partitions: [("orders".to_owned(), [0].into())].into(),
-                nearest: Box::new(ChangeRequest::Drain { broker: BrokerId(2) }),
+                nearest: Box::new(ChangeRequest::Drain {
+                    broker: BrokerId(2),
+                }),
             },
             ChangeRefusal::Unhealthy {
-                partitions: [("orders".to_owned(), (0..12).map(|number| 2 * number).collect())].into(),
+                partitions: [(
+                    "orders".to_owned(),
+                    (0..12).map(|number| 2 * number).collect(),
+                )]
+                .into(),
             },
         ];
         expect![[r#"

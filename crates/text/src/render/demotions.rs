@@ -8,20 +8,35 @@ use crate::{Text, actions, text};
 
 /// Returns one line for each demoted broker, and for each broker in maintenance that still leads.
 pub(super) fn demotion_lines(view: &StatusView) -> Vec<Text> {
-    view.brokers.iter().filter_map(|broker| demotion_text(view, broker.id)).collect()
+    view.brokers
+        .iter()
+        .filter_map(|broker| demotion_text(view, broker.id))
+        .collect()
 }
 
 /// Says what becomes of the leadership of a broker that is demoted or in maintenance.
 pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
-    let led = view.brokers.iter().find(|known| known.id == broker).map_or(0, |known| known.partitions_led);
+    let led = view
+        .brokers
+        .iter()
+        .find(|known| known.id == broker)
+        .map_or(0, |known| known.partitions_led);
     let in_maintenance = view.maintenance.contains_key(&broker);
     let Some(demotion) = view.demotions.get(&broker) else {
         let why: Text = match view.mode {
             Mode::Observe => ", because Tanist only observes".into(),
-            Mode::Approve | Mode::Auto => text!(". Its demotion may wait for an approval: {}", actions::list_changes()),
+            Mode::Approve | Mode::Auto => text!(
+                ". Its demotion may wait for an approval: {}",
+                actions::list_changes()
+            ),
         };
-        return (in_maintenance && 0 < led)
-            .then(|| text!("{broker} still leads {}{}", count_text(led, "partition"), why));
+        return (in_maintenance && 0 < led).then(|| {
+            text!(
+                "{broker} still leads {}{}",
+                count_text(led, "partition"),
+                why
+            )
+        });
     };
     let end: Text = match demotion.until_wall_ms {
         None => text!("To give its leadership back: {}", actions::promote(broker)),
@@ -32,7 +47,12 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
                 actions::promote(broker)
             )
         }
-        Some(_) if view.restart.as_ref().is_some_and(|restart| restart.works_on(broker)) => {
+        Some(_)
+            if view
+                .restart
+                .as_ref()
+                .is_some_and(|restart| restart.works_on(broker)) =>
+        {
             "It gets its leadership back after its restart".into()
         }
         Some(_) if in_maintenance => "It gets its leadership back after the maintenance".into(),
@@ -46,5 +66,10 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
             actions::command(format!("tanist demote {}", broker.0))
         ),
     };
-    Some(text!("{broker} was demoted by {}{}. {}", escape(demotion.by.name()), leads, end))
+    Some(text!(
+        "{broker} was demoted by {}{}. {}",
+        escape(demotion.by.name()),
+        leads,
+        end
+    ))
 }

@@ -1,4 +1,5 @@
-//! `tanist doctor`: what Tanist can do on a cluster, how long clients wait after a failure, and what would help.
+//! `tanist doctor`: what Tanist can do on a cluster, how long clients wait after a failure, and
+//! what would help.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,9 @@ use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
 use super::risks::risk_text;
 use super::{Style, fast_failover};
 use crate::{Text, ToText, actions, text};
-use tanist_model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
+use tanist_model::checkup::{
+    Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage,
+};
 use tanist_model::operator::risk::Risk;
 use tanist_model::operator::view::Mode;
 
@@ -30,27 +33,37 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
     ));
     for (broker, address) in &checkup.unreachable {
         let problem = format!(
-            "{broker} tells clients to use {}, which Tanist cannot reach. Check that it runs, and its advertised.listeners.",
+            "{broker} tells clients to use {}, which Tanist cannot reach. Check that it runs, \
+             and its advertised.listeners.",
             escape(address)
         );
         text.push(&text!("\n{}", wrap(&problem, style)));
     }
     if let Some(problem) = checkup.no_offsets_topic {
-        text.push(&text!("\n{}", wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)));
+        text.push(&text!(
+            "\n{}",
+            wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)
+        ));
     }
     text.push("\nIf a broker fails, clients wait\n");
     text.push(&outlooks(checkup, style));
     text.push(&improvements(checkup, style));
     text.push("\nWhat Tanist can do on this cluster\n");
     text.push(&abilities(checkup, style));
-    let unneeded = [(&checkup.unneeded_rights, "the cluster"), (&checkup.unneeded_topic_rights, "topics")];
-    let unneeded = unneeded.into_iter().filter(|(operations, _)| !operations.is_empty());
-    let unneeded: Vec<String> =
-        unneeded.map(|(operations, resource)| format!("{} on {resource}", join_and(operations))).collect();
+    let unneeded = [
+        (&checkup.unneeded_rights, "the cluster"),
+        (&checkup.unneeded_topic_rights, "topics"),
+    ];
+    let unneeded = unneeded
+        .into_iter()
+        .filter(|(operations, _)| !operations.is_empty());
+    let unneeded: Vec<String> = unneeded
+        .map(|(operations, resource)| format!("{} on {resource}", join_and(operations)))
+        .collect();
     if !unneeded.is_empty() {
         let line = format!(
-            "This user has rights that Tanist does not need ({}). If Kafka has an authorizer, create a user that has \
-             only the rights in `tanist doctor --acls`.",
+            "This user has rights that Tanist does not need ({}). If Kafka has an authorizer, \
+             create a user that has only the rights in `tanist doctor --acls`.",
             unneeded.join("; ")
         );
         text.push(&text!("\n{}", wrap(&line, style)));
@@ -60,7 +73,10 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
 
 /// Answers the question that people have: is Tanist ready for a failure?
 pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
-    match (checkup.settings.mode, checkup.access.get(&Ability::MoveLeadership)) {
+    match (
+        checkup.settings.mode,
+        checkup.access.get(&Ability::MoveLeadership),
+    ) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
         _ if checkup.lacks_other_replicas => {
             "Tanist can watch this cluster, but a failover cannot help: no other broker can lead"
@@ -79,13 +95,23 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
             "Tanist is ready, but waits for a person's approval before each failover"
         }
         (Mode::Auto, Some(Access::Allowed)) => "Tanist is ready to move leadership",
-        (Mode::Approve | Mode::Auto, _) => "It is not known whether Tanist can move leadership on this cluster",
+        (Mode::Approve | Mode::Auto, _) => {
+            "It is not known whether Tanist can move leadership on this cluster"
+        }
     }
 }
 
 fn outlooks(checkup: &Checkup, style: Style) -> Text {
-    let mut rows =
-        table(style, &["failure", "without Tanist", "with Tanist: acks=all", "other requests", "connected producers"]);
+    let mut rows = table(
+        style,
+        &[
+            "failure",
+            "without Tanist",
+            "with Tanist: acks=all",
+            "other requests",
+            "connected producers",
+        ],
+    );
     for outlook in checkup.outlooks() {
         let failure = match outlook.failure {
             BrokerFailure::Crash => "the process dies",
@@ -94,15 +120,26 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
             BrokerFailure::DiskStalled => "the disk hangs",
             BrokerFailure::FollowersCutOff => "followers cannot copy",
         };
-        let times = [outlook.without_tanist, outlook.acks_all, outlook.others, outlook.connected].map(outage_text);
+        let times = [
+            outlook.without_tanist,
+            outlook.acks_all,
+            outlook.others,
+            outlook.connected,
+        ]
+        .map(outage_text);
         rows.add_row([failure.to_owned()].into_iter().chain(times));
     }
     if checkup.lacks_other_replicas {
         let remedy = match checkup.brokers {
             0 | 1 => {
-                "The cluster has a single broker. For failovers, run three, and give each topic three replicas.".into()
+                "The cluster has a single broker. For failovers, run three, and give each topic \
+                 three replicas."
+                    .into()
             }
-            _ => text!("Each partition has a single replica. To add replicas: {}", actions::advise()),
+            _ => text!(
+                "Each partition has a single replica. To add replicas: {}",
+                actions::advise()
+            ),
         };
         return table_text(&rows).to_text() + &wrap(&remedy, style);
     }
@@ -111,26 +148,35 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
         Mode::Observe | Mode::Approve => "\"With Tanist\" means: if act.mode is \"auto\". ",
     };
     let basis = format!(
-        "{now}These are {} for {} on a broker and broker.session.timeout.ms = {}, from measurements with 6 and 500 \
-         partitions.",
-        if 500 < checkup.partitions_per_broker { "rough estimates" } else { "estimates" },
+        "{now}These are {} for {} on a broker and broker.session.timeout.ms = {}, from \
+         measurements with 6 and 500 partitions.",
+        if 500 < checkup.partitions_per_broker {
+            "rough estimates"
+        } else {
+            "estimates"
+        },
         count_text(checkup.partitions_per_broker, "partition"),
         checkup.session_timeout.as_millis()
     );
     let isolation = match checkup.settings.isolate_after {
         Some(after) => format!("isolate.command frees them after {} s.", after.as_secs()),
-        None => "To free them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.".to_owned(),
+        None => {
+            "To free them sooner, set isolate.command: a program that resets the connections of \
+             that broker, or ends it."
+                .to_owned()
+        }
     };
     let connected = format!(
-        "Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in Java \
-         (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). You can lower these settings. {isolation}"
+        "Producers that were connected to a broker that hangs wait for their own timeout, also \
+         without Tanist: 30 s in Java (request.timeout.ms), 60 s in librdkafka \
+         (socket.timeout.ms). You can lower these settings. {isolation}"
     );
     let mut text = table_text(&rows).to_text() + &wrap(&basis, style) + &wrap(&connected, style);
     if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
         let fallback = format!(
-            "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist then only elects new \
-             leaders: reads and writes with acks=1 work again at once, but writes with acks=all wait until Kafka itself \
-             removes the broker.",
+            "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist \
+             then only elects new leaders: reads and writes with acks=1 work again at once, but \
+             writes with acks=all wait until Kafka itself removes the broker.",
             escape(why.trim_end_matches('.'))
         );
         text.push(&wrap(&fallback, style));
@@ -143,11 +189,22 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
 /// Says what a fast failover is, and whether Tanist uses it on this cluster.
 fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
     let (setting, release) = (checkup.settings.fast_failover, checkup.release);
-    let untested = [release].into_iter().filter(|release| !release.is_tested()).collect();
+    let untested = [release]
+        .into_iter()
+        .filter(|release| !release.is_tested())
+        .collect();
     let here =
-        fast_failover::untested_releases(&untested, setting).unwrap_or_else(|| match checkup.no_fast_failover() {
-            Some(why) => text!("Tanist does not use it here, because {}.", fast_failover::reason(why)),
-            None => text!("It is tested on {release}, which this broker runs. {}", fast_failover::switch_off()),
+        fast_failover::untested_releases(&untested, setting).unwrap_or_else(|| {
+            match checkup.no_fast_failover() {
+                Some(why) => text!(
+                    "Tanist does not use it here, because {}.",
+                    fast_failover::reason(why)
+                ),
+                None => text!(
+                    "It is tested on {release}, which this broker runs. {}",
+                    fast_failover::switch_off()
+                ),
+            }
         });
     wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }
@@ -168,13 +225,17 @@ fn improvements(checkup: &Checkup, style: Style) -> Text {
     let mut lines = Vec::new();
     for improvement in found {
         match improvement {
-            Improvement::Grant(ability) => grants.entry(ability.right()).or_default().push(purpose(ability)),
+            Improvement::Grant(ability) => grants
+                .entry(ability.right())
+                .or_default()
+                .push(purpose(ability)),
             Improvement::SetModeAuto => lines.push(match checkup.settings.mode_source {
                 ModeSource::Default | ModeSource::SettingsFile => {
                     "Set act.mode = \"auto\" when you trust Tanist's plans (tanist audit list)."
                 }
                 ModeSource::RunningNode => {
-                    "Run `tanist change setting act.mode=auto` when you trust Tanist's plans (tanist audit list)."
+                    "Run `tanist change setting act.mode=auto` when you trust Tanist's plans \
+                     (tanist audit list)."
                 }
             }),
         }
@@ -184,10 +245,17 @@ fn improvements(checkup: &Checkup, style: Style) -> Text {
     }
     let mut text = text!("\nWhat would help\n");
     for ((operation, resource), purposes) in grants {
-        let line = format!("  Grant {operation} on {resource}, so that Tanist can {}.", join_and(purposes));
+        let line = format!(
+            "  Grant {operation} on {resource}, so that Tanist can {}.",
+            join_and(purposes)
+        );
         text.push(&wrap(&line, style));
     }
-    text.extend(lines.into_iter().map(|line| wrap(&format!("  {line}"), style)));
+    text.extend(
+        lines
+            .into_iter()
+            .map(|line| wrap(&format!("  {line}"), style)),
+    );
     text
 }
 
@@ -239,7 +307,10 @@ mod tests {
 
     /// Returns the text for a user who has all rights except some.
     fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
-        let mut access: BTreeMap<_, _> = Ability::ALL.into_iter().map(|ability| (ability, Access::Allowed)).collect();
+        let mut access: BTreeMap<_, _> = Ability::ALL
+            .into_iter()
+            .map(|ability| (ability, Access::Allowed))
+            .collect();
         access.extend(exceptions.iter().cloned());
         let view = Checkup {
             cluster: "MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
@@ -268,8 +339,8 @@ mod tests {
 
     #[test]
     fn doctor_says_first_whether_tanist_is_ready() {
-        let missing =
-            [Ability::ReadTopicSettings, Ability::CreateTopics].map(|ability| (ability, Access::MissingRight));
+        let missing = [Ability::ReadTopicSettings, Ability::CreateTopics]
+            .map(|ability| (ability, Access::MissingRight));
         expect![[r#"
             Tanist is ready to move leadership (act.mode is "auto" on the running node).
             Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
@@ -322,7 +393,10 @@ mod tests {
     fn doctor_says_what_happens_if_a_failover_is_refused() {
         let first_part = |exceptions: &[(Ability, Access)]| {
             let text = doctor_text(Mode::Auto, exceptions);
-            text.split("\nWhat Tanist can do").next().unwrap_or_default().to_owned()
+            text.split("\nWhat Tanist can do")
+                .next()
+                .unwrap_or_default()
+                .to_owned()
         };
         let refused = Access::Refused("Duplicate partition.".to_owned());
         expect![[r#"
@@ -347,7 +421,8 @@ mod tests {
               Kafka itself removes the broker.
         "#]]
         .assert_eq(&first_part(&[(Ability::RemoveFromIsr, refused)]));
-        let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr].map(|ability| (ability, Access::MissingRight));
+        let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr]
+            .map(|ability| (ability, Access::MissingRight));
         expect![[r#"
             Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster (act.mode is "auto" on the
               running node).

@@ -1,8 +1,11 @@
-//! Sentences about fast failovers: what they are, why partitions get none, and what can still happen after one.
+//! Sentences about fast failovers: what they are, why partitions get none, and what can still
+//! happen after one.
 
 use std::collections::BTreeSet;
 
-use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd};
+use tanist_model::fast_failover::{
+    FAST_FAILOVER, FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd,
+};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::view::{IncidentState, IncidentView};
 use tanist_model::record::{Inaction, NoPlan};
@@ -11,13 +14,16 @@ use super::formatting::{count_text, join_and, join_commas};
 use crate::{Text, actions, text};
 
 /// What it is, what it gains, and what can go wrong. The README says the same.
-pub(super) const EXPLANATION: &str = "\
-A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with acks=all then \
-continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late, a partition can lose its replica \
-on the failed broker: Tanist then alerts you, and adds it again when that broker is healthy.";
+pub(super) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs with a request that Kafka does not \
+     document. Writes with acks=all then continue at once, instead of waiting 9 s or more for \
+     Kafka. If the request reaches Kafka late, a partition can lose its replica on the failed \
+     broker: Tanist then alerts you, and adds it again when that broker is healthy.";
 
 pub(super) fn switch_off() -> Text {
-    text!("To send only documented requests: {}", actions::set(FAST_FAILOVER, Some("never")))
+    text!(
+        "To send only documented requests: {}",
+        actions::set(FAST_FAILOVER, Some("never"))
+    )
 }
 
 /// Completes "..., because".
@@ -30,10 +36,14 @@ pub(super) fn reason(why: NoFastFailover) -> &'static str {
         NoFastFailover::ReplicaRefused => "a broker is cordoned or not registered",
         NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
         NoFastFailover::OtherReplicaFailed => "another replica has failed too",
-        NoFastFailover::ThrottleExhausted => "a replication throttle is below the traffic of another replica",
+        NoFastFailover::ThrottleExhausted => {
+            "a replication throttle is below the traffic of another replica"
+        }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
         NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
-        NoFastFailover::DirectoriesUnknown => "Kafka's controllers may not know the log directories yet",
+        NoFastFailover::DirectoriesUnknown => {
+            "Kafka's controllers may not know the log directories yet"
+        }
         NoFastFailover::NoOtherLeader => "no other replica can lead",
     }
 }
@@ -49,26 +59,45 @@ pub(super) fn left_in_isr(left: &[LeftInIsr]) -> String {
 }
 
 /// Says what the setting means on releases that the project has not tested.
-pub(super) fn untested_releases(releases: &BTreeSet<KafkaRelease>, setting: FastFailover) -> Option<Text> {
+pub(super) fn untested_releases(
+    releases: &BTreeSet<KafkaRelease>,
+    setting: FastFailover,
+) -> Option<Text> {
     let consequence: Text = match setting {
         _ if releases.is_empty() => return None,
         FastFailover::Never => return None,
         FastFailover::Tested => text!(
-            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them anyway: {}",
+            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them \
+             anyway: {}",
             actions::set(FAST_FAILOVER, Some("always"))
         ),
-        FastFailover::Always => text!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\"."),
+        FastFailover::Always => {
+            text!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\".")
+        }
     };
     let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
-    Some(text!("Fast failovers are not tested on {} (tested: {tested}). {}", join_and(releases), consequence))
+    Some(text!(
+        "Fast failovers are not tested on {} (tested: {tested}). {}",
+        join_and(releases),
+        consequence
+    ))
 }
 
 /// Says what the failovers of an incident have cost, can still cost, or have left undone.
 pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
-    let IncidentView { broker, state, lost_replicas, open_requests, .. } = incident;
+    let IncidentView {
+        broker,
+        state,
+        lost_replicas,
+        open_requests,
+        ..
+    } = incident;
     let mut clauses = Vec::new();
     if 0 < *lost_replicas {
-        clauses.push(format!("{broker} has lost its replica of {}", count_text(*lost_replicas, "partition")));
+        clauses.push(format!(
+            "{broker} has lost its replica of {}",
+            count_text(*lost_replicas, "partition")
+        ));
     }
     if let Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(left)))) = state {
         clauses.push(left_in_isr(left));
@@ -86,8 +115,12 @@ pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
 pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
     let partitions = count_text(partitions, "partition");
     match held_by.first() {
-        None => format!("a failover has begun to remove a replica of {partitions}, and Tanist cancels that"),
-        Some(only) if held_by.len() == 1 => format!("{only} may still pass a failover of {partitions} on to Kafka"),
+        None => format!(
+            "a failover has begun to remove a replica of {partitions}, and Tanist cancels that"
+        ),
+        Some(only) if held_by.len() == 1 => {
+            format!("{only} may still pass a failover of {partitions} on to Kafka")
+        }
         Some(_) => format!("a broker may still pass a failover of {partitions} on to Kafka"),
     }
 }
@@ -95,10 +128,13 @@ pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
 pub fn request_end(partitions: usize, why: RequestEnd) -> String {
     let failover = format!("the failover of {}", count_text(partitions, "partition"));
     match why {
-        RequestEnd::Answered => format!("Kafka has answered {failover}, and removes no replica now"),
+        RequestEnd::Answered => {
+            format!("Kafka has answered {failover}, and removes no replica now")
+        }
         RequestEnd::NoLongerHeld => format!("no broker can hold {failover} any more"),
         RequestEnd::GivenUp => format!(
-            "Tanist no longer waits for {failover}: restart the broker that holds it, instead of letting it continue"
+            "Tanist no longer waits for {failover}: restart the broker that holds it, instead of \
+             letting it continue"
         ),
     }
 }

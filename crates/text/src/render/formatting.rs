@@ -35,25 +35,40 @@ pub fn escape(text: &str) -> String {
     })
 }
 
-/// Puts a person's words in double quotes, to set them apart from Tanist's. Double quotes inside become single ones.
+/// Puts a person's words in double quotes, to set them apart from Tanist's. Double quotes inside
+/// become single ones.
 pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", escape(text).replace('"', "'"))
 }
 
 /// Quotes a text for the shell if necessary. Racks and users can have any name.
 pub fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":.,/_-".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", escape(text).replace('\'', "'\\''")) }
+    let is_plain = text
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || ":.,/_-".contains(letter));
+    if is_plain {
+        text.to_owned()
+    } else {
+        format!("'{}'", escape(text).replace('\'', "'\\''"))
+    }
 }
 
 /// Turns a part of a sentence into a sentence.
 pub fn full_sentence(text: &str) -> String {
-    if text.is_empty() { String::new() } else { capitalized(text) + "." }
+    if text.is_empty() {
+        String::new()
+    } else {
+        capitalized(text) + "."
+    }
 }
 
 /// Like [`full_sentence`], for a text with actions.
 pub fn as_sentence(text: &Text) -> Text {
-    if text.is_empty() { Text::default() } else { text.map_start(capitalized) + "." }
+    if text.is_empty() {
+        Text::default()
+    } else {
+        text.map_start(capitalized) + "."
+    }
 }
 
 /// Begins a sentence with a capital letter. Names such as b3 and n1 stay as they are.
@@ -70,7 +85,11 @@ pub(super) fn capitalized(text: &str) -> String {
 /// Returns a duration in one or two units, without a second unit that is zero.
 pub fn duration_text(span: Duration) -> String {
     let two_units = |whole: u64, unit: &str, rest: u64, smaller: &str| {
-        if rest == 0 { format!("{whole} {unit}") } else { format!("{whole} {unit} {rest} {smaller}") }
+        if rest == 0 {
+            format!("{whole} {unit}")
+        } else {
+            format!("{whole} {unit} {rest} {smaller}")
+        }
     };
     let (ms, s) = (span.as_millis(), span.as_secs());
     match ms {
@@ -89,7 +108,9 @@ pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     let text = utc_text(wall_ms);
     match text.split_once([' ', '.']) {
-        Some((_, time)) if wall_ms / DAY_MS == now_wall_ms / DAY_MS => format!("{} UTC", time.get(..8).unwrap_or(time)),
+        Some((_, time)) if wall_ms / DAY_MS == now_wall_ms / DAY_MS => {
+            format!("{} UTC", time.get(..8).unwrap_or(time))
+        }
         _ => format!("{} UTC", text.get(..16).unwrap_or(&text)),
     }
 }
@@ -97,7 +118,11 @@ pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
 /// Like [`duration_text`], but with one decimal below 10 ms.
 pub(super) fn precise_duration_text(span: Duration) -> String {
     let us = span.as_micros();
-    if us < 10_000 { format!("{}.{} ms", us / 1000, us % 1000 / 100) } else { duration_text(span) }
+    if us < 10_000 {
+        format!("{}.{} ms", us / 1000, us % 1000 / 100)
+    } else {
+        duration_text(span)
+    }
 }
 
 /// Returns a number of bytes in decimal units, as disk vendors and `df -H` do.
@@ -114,8 +139,13 @@ pub fn bytes_text(bytes: u64) -> String {
 
 /// Returns a wall-clock time in UTC with milliseconds.
 pub(super) fn utc_text(ms: u64) -> String {
-    let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    at.map_or_else(|| format!("{ms} ms after 1970"), |at| at.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
+    let at = i64::try_from(ms)
+        .ok()
+        .and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    at.map_or_else(
+        || format!("{ms} ms after 1970"),
+        |at| at.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+    )
 }
 
 /// Returns a wall-clock time in UTC without milliseconds.
@@ -126,7 +156,10 @@ pub(super) fn utc_seconds(wall_ms: u64) -> String {
 
 /// Returns a wall-clock time in UTC without seconds.
 pub(super) fn utc_minute_text(ms: u64) -> String {
-    utc_text(ms).chars().take("2026-12-21 03:12".len()).collect()
+    utc_text(ms)
+        .chars()
+        .take("2026-12-21 03:12".len())
+        .collect()
 }
 
 /// Returns a number with its noun: "1 broker", "2 brokers".
@@ -149,14 +182,21 @@ pub fn join_and<T: Display>(items: impl IntoIterator<Item = T>) -> String {
 
 /// Joins items with commas.
 pub fn join_commas<T: Display>(items: impl IntoIterator<Item = T>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+    items
+        .into_iter()
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Returns a space and a sentence that suggests these names, or nothing if there are none.
 pub(super) fn similar_text(names: &[String]) -> String {
     match names {
         [] => String::new(),
-        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
+        names => format!(
+            " Similar names: {}.",
+            join_commas(names.iter().map(|name| escape(name)))
+        ),
     }
 }
 
@@ -170,7 +210,8 @@ pub(super) fn texts(lines: impl IntoIterator<Item = String>) -> Vec<Text> {
     lines.into_iter().map(Text::from).collect()
 }
 
-/// Topic names by ID. They are escaped when they are read. The default has none, and only counts partitions.
+/// Topic names by ID. They are escaped when they are read. The default has none, and only counts
+/// partitions.
 #[derive(Debug, Default, Clone)]
 pub struct TopicNames {
     names: BTreeMap<TopicId, String>,
@@ -187,20 +228,34 @@ enum Naming {
 }
 
 impl TopicNames {
-    /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have only one topic.
+    /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have
+    /// only one topic.
     pub fn number_only() -> Self {
-        Self { names: BTreeMap::new(), naming: Naming::NumberOnly }
+        Self {
+            names: BTreeMap::new(),
+            naming: Naming::NumberOnly,
+        }
     }
 
     /// Returns the topic names of the cluster metadata.
     pub(super) fn from_topology(topology: &Topology) -> Self {
-        let names = topology.topics.iter().map(|(id, topic)| (*id, topic.name.clone())).collect();
-        Self { names, naming: Naming::WithTopic }
+        let names = topology
+            .topics
+            .iter()
+            .map(|(id, topic)| (*id, topic.name.clone()))
+            .collect();
+        Self {
+            names,
+            naming: Naming::WithTopic,
+        }
     }
 
     /// Returns these topic names.
     pub(super) fn from_map(names: &BTreeMap<TopicId, String>) -> Self {
-        Self { names: names.clone(), naming: Naming::WithTopic }
+        Self {
+            names: names.clone(),
+            naming: Naming::WithTopic,
+        }
     }
 
     /// Returns the topic names that decisions contain. Later records count.
@@ -208,7 +263,8 @@ impl TopicNames {
         let mut all = Self::from_map(&BTreeMap::new());
         for record in records {
             if let Body::Decided(decision) = &record.body {
-                all.names.extend(Self::from_topology(&decision.snapshot.topology).names);
+                all.names
+                    .extend(Self::from_topology(&decision.snapshot.topology).names);
             }
         }
         all
@@ -226,7 +282,11 @@ impl TopicNames {
 
     /// Returns the IDs that have had this name. Deleting and recreating a topic changes its ID.
     pub(super) fn topic_ids(&self, name: &str) -> BTreeSet<TopicId> {
-        self.names.iter().filter(|(_, own)| *own == name).map(|(id, _)| *id).collect()
+        self.names
+            .iter()
+            .filter(|(_, own)| *own == name)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Returns one partition as `orders-7`.
@@ -242,18 +302,29 @@ impl TopicNames {
         if self.naming == Naming::CountOnly {
             return count_text(partitions.len(), "partition");
         }
-        ranges_text(partitions.iter().map(|partition| (partition.topic, partition.number)), |topic| self.prefix(topic))
+        ranges_text(
+            partitions
+                .iter()
+                .map(|partition| (partition.topic, partition.number)),
+            |topic| self.prefix(topic),
+        )
     }
 }
 
 /// Returns partitions of topics with known names as ranges: `orders-0..4, payments-2`.
 pub(super) fn named_partitions(partitions: &NamedPartitions) -> String {
-    let all = partitions.iter().flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)));
+    let all = partitions
+        .iter()
+        .flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)));
     ranges_text(all, |topic| format!("{}-", escape(topic)))
 }
 
-/// Joins partitions that follow each other. Names the first ranges and counts the partitions of the others.
-fn ranges_text<T: PartialEq>(partitions: impl Iterator<Item = (T, i32)>, prefix: impl Fn(&T) -> String) -> String {
+/// Joins partitions that follow each other. Names the first ranges and counts the partitions of the
+/// others.
+fn ranges_text<T: PartialEq>(
+    partitions: impl Iterator<Item = (T, i32)>,
+    prefix: impl Fn(&T) -> String,
+) -> String {
     let mut runs: Vec<(T, i32, i32)> = Vec::new();
     for (topic, number) in partitions {
         match runs.last_mut() {
@@ -262,15 +333,29 @@ fn ranges_text<T: PartialEq>(partitions: impl Iterator<Item = (T, i32)>, prefix:
         }
     }
     let others = runs.iter().skip(PARTITION_RANGES_MAX);
-    let left_out: usize = others.map(|(_, from, to)| usize::try_from(to - from + 1).unwrap_or(1)).sum();
-    let mut text = join_commas(runs.iter().take(PARTITION_RANGES_MAX).map(|(topic, from, to)| {
-        let prefix = prefix(topic);
-        if from == to { format!("{prefix}{from}") } else { format!("{prefix}{from}..{to}") }
-    }));
+    let left_out: usize = others
+        .map(|(_, from, to)| usize::try_from(to - from + 1).unwrap_or(1))
+        .sum();
+    let mut text = join_commas(
+        runs.iter()
+            .take(PARTITION_RANGES_MAX)
+            .map(|(topic, from, to)| {
+                let prefix = prefix(topic);
+                if from == to {
+                    format!("{prefix}{from}")
+                } else {
+                    format!("{prefix}{from}..{to}")
+                }
+            }),
+    );
     if 0 < left_out {
         text.push_str(&format!(" and {left_out} more"));
     }
-    if text.is_empty() { "no partitions".to_owned() } else { text }
+    if text.is_empty() {
+        "no partitions".to_owned()
+    } else {
+        text
+    }
 }
 
 /// Creates a table without borders that is at most as wide as the style allows.
@@ -284,20 +369,31 @@ pub(super) fn table(style: Style, head: &[&str]) -> Table {
     if style.colour == super::Colour::Ansi {
         table.enforce_styling();
     }
-    table.set_header(head.iter().map(|word| word.to_uppercase()).collect::<Vec<_>>());
+    table.set_header(
+        head.iter()
+            .map(|word| word.to_uppercase())
+            .collect::<Vec<_>>(),
+    );
     table
 }
 
 /// Returns the text of a table without trailing spaces.
 pub(super) fn table_text(table: &Table) -> String {
-    table.lines().map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end())).collect()
+    table
+        .lines()
+        .map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end()))
+        .collect()
 }
 
-/// Breaks a line at spaces so that it fits, but never within a command, because a part of it would run when it is pasted.
-/// The following lines are indented by two more spaces.
+/// Breaks a line at spaces so that it fits, but never within a command, because a part of it would
+/// run when it is pasted. The following lines are indented by two more spaces.
 pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let line = line.to_text();
-    let indent: String = line.plain().chars().take_while(|letter| *letter == ' ').collect();
+    let indent: String = line
+        .plain()
+        .chars()
+        .take_while(|letter| *letter == ' ')
+        .collect();
     let width = usize::from(style.width.max(20));
     let (mut text, mut column) = (indent.to_text(), indent.len());
     for (index, word) in unbroken_parts(&line).iter().enumerate() {
@@ -315,7 +411,8 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     text + "\n"
 }
 
-/// Returns the words of a line. An action is one word, and so is everything from one backtick to the next.
+/// Returns the words of a line. An action is one word, and so is everything from one backtick to
+/// the next.
 fn unbroken_parts(line: &Text) -> Vec<Text> {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), Text::default(), false);
     for part in line.parts() {
@@ -357,9 +454,16 @@ mod tests {
         for (ms, text) in cases {
             assert_eq!(duration_text(Duration::from_millis(ms)), text);
         }
-        assert_eq!(precise_duration_text(Duration::from_micros(9_990)), "9.9 ms");
-        let sizes =
-            [(999_999_999, "999 MB"), (1_250_000_000, "1.2 GB"), (45_900_000_000, "45 GB"), (1 << 50, "1125 TB")];
+        assert_eq!(
+            precise_duration_text(Duration::from_micros(9_990)),
+            "9.9 ms"
+        );
+        let sizes = [
+            (999_999_999, "999 MB"),
+            (1_250_000_000, "1.2 GB"),
+            (45_900_000_000, "45 GB"),
+            (1 << 50, "1125 TB"),
+        ];
         for (bytes, text) in sizes {
             assert_eq!(bytes_text(bytes), text);
         }
@@ -374,14 +478,26 @@ mod tests {
             "  Words break at spaces if\n    they do not fit.\n"
         );
         let quoted = "See `tanist change show chg-31 --watch` for more.";
-        assert_eq!(wrapped(quoted), "See\n  `tanist change show chg-31 --watch`\n  for more.\n");
-        let line = crate::text!("Add them now: {}.", crate::actions::command("tanist change replicas orders 3"));
-        assert_eq!(wrap(&line, Style::plain(30)).plain(), "Add them now:\n  tanist change replicas orders 3.\n");
+        assert_eq!(
+            wrapped(quoted),
+            "See\n  `tanist change show chg-31 --watch`\n  for more.\n"
+        );
+        let line = crate::text!(
+            "Add them now: {}.",
+            crate::actions::command("tanist change replicas orders 3")
+        );
+        assert_eq!(
+            wrap(&line, Style::plain(30)).plain(),
+            "Add them now:\n  tanist change replicas orders 3.\n"
+        );
     }
 
     #[test]
     fn control_characters_in_names_are_escaped() {
-        assert_eq!(escape("a\u{1b}[31m\u{9b}\u{202e}b\u{feff}"), "a\\u{1b}[31m\\u{9b}\\u{202e}b\\u{feff}");
+        assert_eq!(
+            escape("a\u{1b}[31m\u{9b}\u{202e}b\u{feff}"),
+            "a\\u{1b}[31m\\u{9b}\\u{202e}b\\u{feff}"
+        );
         assert_eq!(escape("orders.v1-ü"), "orders.v1-ü");
     }
 
@@ -389,14 +505,31 @@ mod tests {
     fn long_partition_list_is_shown_as_ranges_and_a_count() {
         let topic = TopicId([1; 16]);
         let names = TopicNames::from_map(&BTreeMap::from([(topic, "orders".to_owned())]));
-        let set =
-            |numbers: &[i32]| numbers.iter().map(|&number| PartitionId { topic, number }).collect::<PartitionSet>();
-        assert_eq!(names.partitions(&set(&[0, 1, 2, 7])), "orders-0..2, orders-7");
+        let set = |numbers: &[i32]| {
+            numbers
+                .iter()
+                .map(|&number| PartitionId { topic, number })
+                .collect::<PartitionSet>()
+        };
+        assert_eq!(
+            names.partitions(&set(&[0, 1, 2, 7])),
+            "orders-0..2, orders-7"
+        );
         assert_eq!(names.partitions(&PartitionSet::default()), "no partitions");
         let odd: Vec<i32> = (0..20).map(|number| number * 2).collect();
-        assert!(names.partitions(&set(&odd)).ends_with("orders-14 and 12 more"));
-        assert_eq!(TopicNames::default().partitions(&set(&[0, 7])), "2 partitions");
-        assert_eq!(TopicNames::number_only().partitions(&set(&[0, 1, 4])), "p0..1, p4");
+        assert!(
+            names
+                .partitions(&set(&odd))
+                .ends_with("orders-14 and 12 more")
+        );
+        assert_eq!(
+            TopicNames::default().partitions(&set(&[0, 7])),
+            "2 partitions"
+        );
+        assert_eq!(
+            TopicNames::number_only().partitions(&set(&[0, 1, 4])),
+            "p0..1, p4"
+        );
     }
 
     #[test]

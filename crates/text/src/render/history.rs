@@ -8,7 +8,8 @@ use tanist_model::operator::incident::finding_of;
 use tanist_model::operator::{AuditEntry, AuditVerification, ChainFault, HeadSource};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal, StepStatus,
+    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal,
+    StepStatus,
 };
 
 use super::Style;
@@ -16,8 +17,8 @@ use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, texts, utc_text,
-    wrap,
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table,
+    table_text, texts, utc_text, wrap,
 };
 use super::plans::{plan_lines, ruling_lines};
 use super::review::{outcome, question_lines, review_lines};
@@ -36,20 +37,29 @@ pub(super) fn records(entries: &[AuditEntry], style: Style) -> Text {
         table.add_row([
             index.to_string(),
             utc_text(record.wall_ms),
-            record.incident.and_then(|id| subjects.get(&id).cloned()).unwrap_or_else(|| "-".to_owned()),
+            record
+                .incident
+                .and_then(|id| subjects.get(&id).cloned())
+                .unwrap_or_else(|| "-".to_owned()),
             summary(record, &names).plain(),
         ]);
     }
-    text!("{}\nDetails of a record: {}\n", table_text(&table), actions::command("tanist audit show NUMBER"))
+    text!(
+        "{}\nDetails of a record: {}\n",
+        table_text(&table),
+        actions::command("tanist audit show NUMBER")
+    )
 }
 
-/// Returns the names of the incidents and changes that records belong to, such as `inc-17` and `chg-31`.
+/// Returns the names of the incidents and changes that records belong to, such as `inc-17` and
+/// `chg-31`.
 pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
     let is_about_change = |record: &Record| match &record.body {
         Body::Change(_) => true,
-        Body::Decided(decision) => {
-            decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Change { .. }))
-        }
+        Body::Decided(decision) => decision
+            .plan
+            .as_ref()
+            .is_some_and(|plan| matches!(plan.origin, Origin::Change { .. })),
         _ => false,
     };
     let mut names = BTreeMap::new();
@@ -67,28 +77,57 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
 /// Says in one sentence what happened.
 pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
     match &record.body {
-        Body::Initialized { cluster } => text!("Tanist now belongs to cluster {}", escape(&cluster.0)),
-        Body::LeaderElected => text!("{} became Tanist's leader (term {})", record.written_by, record.term),
+        Body::Initialized { cluster } => {
+            text!("Tanist now belongs to cluster {}", escape(&cluster.0))
+        }
+        Body::LeaderElected => text!(
+            "{} became Tanist's leader (term {})",
+            record.written_by,
+            record.term
+        ),
         Body::LeadershipTransferred { to, why, .. } => {
-            text!("{} passed Tanist's leadership to {to}: {}", record.written_by, sentences::unfit_to_lead(*why))
+            text!(
+                "{} passed Tanist's leadership to {to}: {}",
+                record.written_by,
+                sentences::unfit_to_lead(*why)
+            )
         }
         Body::PolicyChanged { settings } => {
-            let mode = settings.get("mode").map(|mode| format!(", mode {}", escape(mode.trim_matches('"'))));
-            text!("new settings are in force (policy {}{})", record.policy.short(), mode.unwrap_or_default())
+            let mode = settings
+                .get("mode")
+                .map(|mode| format!(", mode {}", escape(mode.trim_matches('"'))));
+            text!(
+                "new settings are in force (policy {}{})",
+                record.policy.short(),
+                mode.unwrap_or_default()
+            )
         }
         Body::IncidentOpened(finding) => sentences::finding(finding).into(),
         Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
         Body::IncidentReclassified { to, .. } => text!("new diagnosis: {}", sentences::finding(to)),
         Body::Decided(decision) => decision_text(decision, names),
-        Body::FailedOverTogether(joint) => text!("the plan of {} has replaced this broker too", joint.incident),
-        Body::BrokerChanged { broker, transition } => sentences::transition_text(*broker, transition).into(),
+        Body::FailedOverTogether(joint) => text!(
+            "the plan of {} has replaced this broker too",
+            joint.incident
+        ),
+        Body::BrokerChanged { broker, transition } => {
+            sentences::transition_text(*broker, transition).into()
+        }
         Body::InactionRepeated { why, duration, .. } if duration.as_secs() == 0 => {
             text!("Tanist does not act: {}", sentences::inaction(why, names))
         }
         Body::InactionRepeated { why, duration, .. } => {
-            text!("Tanist has not acted for {}: {}", duration_text(*duration), sentences::inaction(why, names))
+            text!(
+                "Tanist has not acted for {}: {}",
+                duration_text(*duration),
+                sentences::inaction(why, names)
+            )
         }
-        Body::IntentExtended { plan, steps, valid_for } => {
+        Body::IntentExtended {
+            plan,
+            steps,
+            valid_for,
+        } => {
             text!(
                 "{} continues after {}, for at most {}",
                 plan_name(plan),
@@ -99,31 +138,65 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::Outcome(outcome) => {
             let open = outcome.open_requests.iter();
             let open = open.map(|request| {
-                format!("; {}", fast_failover::open_request(request.partitions.len(), &request.held_by))
+                format!(
+                    "; {}",
+                    fast_failover::open_request(request.partitions.len(), &request.held_by)
+                )
             });
             // Tanist cannot see what `isolate.command` has done.
-            let has_failed =
-                outcome.steps.iter().any(|step| step.status == StepStatus::Refused(StepRefusal::CommandFailed));
+            let has_failed = outcome
+                .steps
+                .iter()
+                .any(|step| step.status == StepStatus::Refused(StepRefusal::CommandFailed));
             let result = match outcome.status {
-                OutcomeStatus::Done if !outcome.timeline.is_empty() && outcome.verified_after().is_none() => "done",
+                OutcomeStatus::Done
+                    if !outcome.timeline.is_empty() && outcome.verified_after().is_none() =>
+                {
+                    "done"
+                }
                 _ if has_failed => "isolate.command has failed",
                 status => sentences::outcome(status),
             };
-            text!("{}: {result}{}", plan_name(&outcome.plan), open.collect::<String>())
+            text!(
+                "{}: {result}{}",
+                plan_name(&outcome.plan),
+                open.collect::<String>()
+            )
         }
-        Body::RequestEnded { request, why } => fast_failover::request_end(request.partitions.len(), *why).into(),
+        Body::RequestEnded { request, why } => {
+            fast_failover::request_end(request.partitions.len(), *why).into()
+        }
         Body::Review(review) => review_lines(review).join(" ").into(),
         Body::Approved { plan, by, .. } => text!("{} approved {}", escape(&by.0), plan_name(plan)),
-        Body::Rejected { plan, by, reason, .. } => {
-            text!("{} rejected {}: {}", escape(&by.0), plan_name(plan), quoted(reason))
+        Body::Rejected {
+            plan, by, reason, ..
+        } => {
+            text!(
+                "{} rejected {}: {}",
+                escape(&by.0),
+                plan_name(plan),
+                quoted(reason)
+            )
         }
         Body::Withdrawn { plan, why } => {
-            text!("Tanist withdrew {}: {}", plan_name(plan), sentences::withdrawal(why))
+            text!(
+                "Tanist withdrew {}: {}",
+                plan_name(plan),
+                sentences::withdrawal(why)
+            )
         }
-        Body::Paused { by, reason, .. } => text!("{} paused Tanist: {}", escape(&by.0), quoted(reason)),
+        Body::Paused { by, reason, .. } => {
+            text!("{} paused Tanist: {}", escape(&by.0), quoted(reason))
+        }
         Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file).into(),
         Body::Resumed { by, .. } => text!("{} resumed Tanist", escape(&by.0)),
-        Body::MaintenanceBegan { brokers, lasts, by, reason, .. } => text!(
+        Body::MaintenanceBegan {
+            brokers,
+            lasts,
+            by,
+            reason,
+            ..
+        } => text!(
             "{} began maintenance of {} for {}: {}",
             escape(&by.0),
             join_and(brokers),
@@ -131,12 +204,20 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             quoted(reason)
         ),
         Body::MaintenanceEnded { brokers, by, .. } => {
-            text!("{} ended the maintenance of {}", escape(&by.0), join_and(brokers))
+            text!(
+                "{} ended the maintenance of {}",
+                escape(&by.0),
+                join_and(brokers)
+            )
         }
         Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
         Body::AlertEnded { key } => text!("alert {key} has ended"),
-        Body::AuditLogRebuilt { node } => text!("the audit log of {node} was damaged, and Tanist rebuilt it"),
-        Body::IncidentClosed { resolution } => text!("incident closed: {}", sentences::resolution(*resolution)),
+        Body::AuditLogRebuilt { node } => {
+            text!("the audit log of {node} was damaged, and Tanist rebuilt it")
+        }
+        Body::IncidentClosed { resolution } => {
+            text!("incident closed: {}", sentences::resolution(*resolution))
+        }
         Body::Change(change) => change_record(change),
         Body::Restart { event, by, .. } => super::restart_record(event, by),
     }
@@ -144,35 +225,60 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
 
 /// Says in one sentence what Tanist decided.
 pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
-    let plan = decision.plan_digest.as_ref().map_or_else(|| "a plan".to_owned(), plan_name);
+    let plan = decision
+        .plan_digest
+        .as_ref()
+        .map_or_else(|| "a plan".to_owned(), plan_name);
     let steps = decision.plan.iter().flat_map(|plan| &plan.steps);
     let steps = join_commas(steps.map(|step| sentences::action(&step.action)));
     match &decision.verdict {
         DecidedAction::Act { .. } => text!("Tanist starts {plan}: {steps}"),
-        DecidedAction::WouldAct => text!("Tanist would start {plan}, but the mode is observe: {steps}"),
-        DecidedAction::AwaitApproval { approvals_needed, .. } => {
-            text!("{plan} waits for the approval of {}: {steps}", sentences::people(*approvals_needed))
+        DecidedAction::WouldAct => {
+            text!("Tanist would start {plan}, but the mode is observe: {steps}")
         }
-        DecidedAction::DoNothing(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
+        DecidedAction::AwaitApproval {
+            approvals_needed, ..
+        } => {
+            text!(
+                "{plan} waits for the approval of {}: {steps}",
+                sentences::people(*approvals_needed)
+            )
+        }
+        DecidedAction::DoNothing(why) => {
+            text!("Tanist does not act: {}", sentences::inaction(why, names))
+        }
     }
 }
 
 /// Returns a complete record. Its JSON has the remaining numbers.
 pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
-    let AuditEntry { index, hash, record } = entry;
+    let AuditEntry {
+        index,
+        hash,
+        record,
+    } = entry;
     let names = TopicNames::from_records([record]);
     let mut lines = vec![summary(record, &names)];
-    lines.extend(finding_of(&record.body).map(|finding| text!("  {}", sentences::evidence(finding))));
+    lines.extend(
+        finding_of(&record.body).map(|finding| text!("  {}", sentences::evidence(finding))),
+    );
     match &record.body {
         Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
         Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
         Body::Review(review) => lines.extend(texts(question_lines(review))),
         Body::PolicyChanged { settings } => {
-            lines.extend(settings.iter().map(|(key, value)| text!("  {} = {}", escape(key), escape(value))));
+            lines.extend(
+                settings
+                    .iter()
+                    .map(|(key, value)| text!("  {} = {}", escape(key), escape(value))),
+            );
         }
         _ => {}
     }
-    let incident = record.incident.map(|incident| format!(" of {incident}")).unwrap_or_default();
+    let incident = record
+        .incident
+        .map(|incident| format!(" of {incident}"))
+        .unwrap_or_default();
     lines.extend(texts([
         String::new(),
         format!(
@@ -181,7 +287,12 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
             utc_text(record.wall_ms),
             record.at
         ),
-        format!("written by {} in term {} under policy {}", record.written_by, record.term, record.policy.short()),
+        format!(
+            "written by {} in term {} under policy {}",
+            record.written_by,
+            record.term,
+            record.policy.short()
+        ),
     ]));
     lines.extend(hash.map(|hash| text!("hash {hash}")));
     lines.iter().map(|line| wrap(line, style)).collect()
@@ -193,9 +304,23 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
         lines.push(format!("Finding: {}", sentences::finding(finding)));
         lines.push(format!("  {}", sentences::evidence(finding)));
     }
-    lines.extend(decision.ruling.iter().flat_map(|ruling| ruling_lines(ruling, names)));
-    lines.extend(decision.review.map(|review| format!("Review: {}", outcome(review))));
-    lines.extend(decision.plan.iter().flat_map(|plan| plan_lines(plan, names)));
+    lines.extend(
+        decision
+            .ruling
+            .iter()
+            .flat_map(|ruling| ruling_lines(ruling, names)),
+    );
+    lines.extend(
+        decision
+            .review
+            .map(|review| format!("Review: {}", outcome(review))),
+    );
+    lines.extend(
+        decision
+            .plan
+            .iter()
+            .flat_map(|plan| plan_lines(plan, names)),
+    );
     lines
 }
 
@@ -203,7 +328,11 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
 pub(super) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String> {
     let text = |step: &StepOutcome| {
         let status = sentences::step_status(&step.status, names);
-        let message = step.kafka_message.as_ref().map(|message| format!(" ({})", escape(message))).unwrap_or_default();
+        let message = step
+            .kafka_message
+            .as_ref()
+            .map(|message| format!(" ({})", escape(message)))
+            .unwrap_or_default();
         format!("  step {}: {status}{message}", step.step)
     };
     outcome.steps.iter().map(text).collect()
@@ -218,19 +347,27 @@ pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
             count_text(found.last.0, "record")
         ),
         faults => format!(
-            "the audit log of {} is DAMAGED ({}): check the disk of this node, and use the audit log of another node",
+            "the audit log of {} is DAMAGED ({}): check the disk of this node, and use the audit \
+             log of another node",
             found.node,
             count_text(faults, "fault")
         ),
     }];
-    lines.extend(found.faults.iter().map(|fault| format!("  {}", chain_fault_text(fault))));
+    lines.extend(
+        found
+            .faults
+            .iter()
+            .map(|fault| format!("  {}", chain_fault_text(fault))),
+    );
     lines.push(format!("last record {}, hash {}", found.last, found.head));
     lines.push("compared with".to_owned());
     for copy in &found.other_heads {
         let result = match (&copy.head, copy.source) {
             (Some((RecordIndex(0), _)), _) => "no record yet".to_owned(),
             (Some((index, head)), _) => format!("record {index}, hash {}", head.short()),
-            (None, HeadSource::Checkpoint) => "NOT compared, because the disk does not answer".to_owned(),
+            (None, HeadSource::Checkpoint) => {
+                "NOT compared, because the disk does not answer".to_owned()
+            }
             (None, HeadSource::Committed) => "no record since the node started".to_owned(),
             (None, HeadSource::Peer(_)) => {
                 "NOT compared, because it has sent nothing since this node started".to_owned()
@@ -254,13 +391,20 @@ fn chain_fault_text(fault: &ChainFault) -> String {
         ChainFault::Broken { index } => format!("record {index} was changed, inserted or moved"),
         ChainFault::Missing { index } => format!("record {index} is missing"),
         ChainFault::Unreadable { index } => format!("record {index} is unreadable"),
-        ChainFault::Truncated { last, source, source_last } => {
+        ChainFault::Truncated {
+            last,
+            source,
+            source_last,
+        } => {
             let source = head_source_text(*source);
             format!(
-                "the last records are missing: record {last} is the last one here, but {source_last} according to {source}"
+                "the last records are missing: record {last} is the last one here, but \
+                 {source_last} according to {source}"
             )
         }
-        ChainFault::Differs { index, source } => format!("record {index} differs from {}", head_source_text(*source)),
+        ChainFault::Differs { index, source } => {
+            format!("record {index} differs from {}", head_source_text(*source))
+        }
     }
 }
 

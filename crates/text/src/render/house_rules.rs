@@ -16,14 +16,19 @@ use super::requests::request_text;
 /// The model sees the names of this many topics, and is told how many more there are.
 const TOPICS_MAX: usize = 100;
 
-/// Returns what people see before they approve a change, and the brokers and topics that it concerns.
+/// Returns what people see before they approve a change, and the brokers and topics that it
+/// concerns.
 pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
-    let (mut leaders, mut replicas, mut topics) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut leaders, mut replicas, mut topics) =
+        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for step in &plan.steps {
         let new_partitions = match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
                 for moved in partitions {
-                    let now = topology.partitions.get(&moved.partition).and_then(|partition| partition.leader);
+                    let now = topology
+                        .partitions
+                        .get(&moved.partition)
+                        .and_then(|partition| partition.leader);
                     leaders.extend(moved.to.first().filter(|leader| Some(**leader) != now));
                     replicas.extend(moved.added());
                     topics.insert(moved.partition.topic);
@@ -53,12 +58,16 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
 /// Describes a failover or a failback.
 pub fn leader_moves_description(plan: &Plan, topology: &Topology) -> Vec<String> {
     let what = match &plan.origin {
-        Origin::Failback { broker, .. } => format!("Failback: {broker} has recovered, and leads its partitions again"),
+        Origin::Failback { broker, .. } => {
+            format!("Failback: {broker} has recovered, and leads its partitions again")
+        }
         _ => "Failover: a broker has failed, and others take over its partitions".to_owned(),
     };
     let moved = || plan.choices.iter().filter(|choice| choice.chosen.is_some());
     let leaders = moved().filter_map(|choice| choice.chosen).collect();
-    let topics = moved().flat_map(|choice| choice.partitions.iter().map(|id| id.topic)).collect();
+    let topics = moved()
+        .flat_map(|choice| choice.partitions.iter().map(|id| id.topic))
+        .collect();
     let mut lines = vec![full_sentence(&what), "costs: copies no data".to_owned()];
     lines.extend(brokers_line("get leadership", &leaders, topology));
     lines.extend(topics_line(&topics, topology));
@@ -66,16 +75,28 @@ pub fn leader_moves_description(plan: &Plan, topology: &Topology) -> Vec<String>
 }
 
 fn brokers_line(get: &str, brokers: &BTreeSet<BrokerId>, topology: &Topology) -> Option<String> {
-    let name = |broker: &BrokerId| match topology.brokers.get(broker).and_then(|known| known.rack.as_ref()) {
+    let name = |broker: &BrokerId| match topology
+        .brokers
+        .get(broker)
+        .and_then(|known| known.rack.as_ref())
+    {
         Some(rack) => format!("{broker} (rack {})", escape(&rack.0)),
         None => broker.to_string(),
     };
-    (!brokers.is_empty()).then(|| format!("These brokers {get}: {}", join_commas(brokers.iter().map(name))))
+    (!brokers.is_empty()).then(|| {
+        format!(
+            "These brokers {get}: {}",
+            join_commas(brokers.iter().map(name))
+        )
+    })
 }
 
 fn topics_line(topics: &BTreeSet<TopicId>, topology: &Topology) -> Option<String> {
-    let names =
-        topics.iter().filter_map(|id| topology.topics.get(id)).take(TOPICS_MAX).map(|topic| escape(&topic.name));
+    let names = topics
+        .iter()
+        .filter_map(|id| topology.topics.get(id))
+        .take(TOPICS_MAX)
+        .map(|topic| escape(&topic.name));
     let more = topics.len().saturating_sub(TOPICS_MAX);
     let rest = (0 < more).then(|| format!("and {}", count_text(more, "more topic")));
     (!topics.is_empty()).then(|| format!("Topics: {}", join_commas(names.chain(rest))))
@@ -83,6 +104,12 @@ fn topics_line(topics: &BTreeSet<TopicId>, topology: &Topology) -> Option<String
 
 /// Returns a time such as "Friday 2026-12-25 14:03 UTC".
 pub fn weekday_and_time(wall_ms: u64) -> String {
-    let time = i64::try_from(wall_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    format!("{} {} UTC", time.unwrap_or_default().strftime("%A"), utc_minute_text(wall_ms))
+    let time = i64::try_from(wall_ms)
+        .ok()
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!(
+        "{} {} UTC",
+        time.unwrap_or_default().strftime("%A"),
+        utc_minute_text(wall_ms)
+    )
 }

@@ -14,41 +14,73 @@ use super::risks::{have, partitions, refuse, total};
 use super::sentences::start_or_restart;
 use crate::{Text, actions, text};
 
-/// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
+/// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is
+/// down. Start b2."
 pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> Text {
     let (reason, next) = reason_and_next(impact, now_wall_ms);
-    text!("{} {}{reason}.{}", partitions(&impact.topics), what(impact), next)
+    text!(
+        "{} {}{reason}.{}",
+        partitions(&impact.topics),
+        what(impact),
+        next
+    )
 }
 
 /// Like [`impact_text`], but does not say since when.
 pub(super) fn impact_without_time(impact: &Impact) -> Text {
-    impact_text(&Impact { since_wall_ms: None, ..impact.clone() }, 0)
+    impact_text(
+        &Impact {
+            since_wall_ms: None,
+            ..impact.clone()
+        },
+        0,
+    )
 }
 
-/// Returns only "4 partitions of orders refuse writes with acks=all." Several topics are only counted.
+/// Returns only "4 partitions of orders refuse writes with acks=all." Several topics are only
+/// counted.
 pub(super) fn impact_headline(impact: &Impact) -> String {
     let topics = &impact.topics;
     let subject = match topics.len() {
         1 => partitions(topics),
-        several => format!("{} of {several} topics", count_text(total(topics), "partition")),
+        several => format!(
+            "{} of {several} topics",
+            count_text(total(topics), "partition")
+        ),
     };
     format!("{subject} {}.", what(impact))
 }
 
-/// Says since when and why, in one sentence for all impacts: "Since 02:46:44 UTC, because b2 is down."
+/// Says since when and why, in one sentence for all impacts: "Since 02:46:44 UTC, because b2 is
+/// down."
 pub(super) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
     let reason = match impacts {
         [only] => reason_and_next(only, now_wall_ms).0,
         several => {
-            let since = several.iter().map(|impact| impact.since_wall_ms).min().flatten();
-            let since = since.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
+            let since = several
+                .iter()
+                .map(|impact| impact.since_wall_ms)
+                .min()
+                .flatten();
+            let since = since
+                .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
+                .unwrap_or_default();
             let blamed = several.iter().filter_map(|impact| {
-                [&impact.down, &impact.followers, &impact.leaders].into_iter().find(|brokers| !brokers.is_empty())
+                [&impact.down, &impact.followers, &impact.leaders]
+                    .into_iter()
+                    .find(|brokers| !brokers.is_empty())
             });
             let blamed: BTreeSet<_> = blamed.flatten().collect();
-            let cause = if blamed.is_empty() { String::new() } else { format!(", because of {}", join_and(blamed)) };
+            let cause = if blamed.is_empty() {
+                String::new()
+            } else {
+                format!(", because of {}", join_and(blamed))
+            };
             // The headline counts only the partitions with the worst effect.
-            if several.iter().all(|impact| Some(impact.effect) == several.first().map(|worst| worst.effect)) {
+            if several
+                .iter()
+                .all(|impact| Some(impact.effect) == several.first().map(|worst| worst.effect))
+            {
                 since + &cause
             } else {
                 let all: u64 = several.iter().map(|impact| total(&impact.topics)).sum();
@@ -68,29 +100,53 @@ pub(super) fn impact_advice(impact: &Impact) -> Text {
             join_and(&impact.followers)
         );
     }
-    reason_and_next(impact, 0).1.map_start(|start| start.trim_start().to_owned())
+    reason_and_next(impact, 0)
+        .1
+        .map_start(|start| start.trim_start().to_owned())
 }
 
 fn what(Impact { effect, topics, .. }: &Impact) -> String {
     match effect {
-        Availability::NoLeader => format!("{} no leader, so clients can neither write nor read", have(topics)),
-        Availability::LeaderUnreachable => format!("{} a leader that does not answer", have(topics)),
+        Availability::NoLeader => format!(
+            "{} no leader, so clients can neither write nor read",
+            have(topics)
+        ),
+        Availability::LeaderUnreachable => {
+            format!("{} a leader that does not answer", have(topics))
+        }
         Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
-        Availability::AtMinIsr | Availability::Full => format!("{} a leader that accepts writes", have(topics)),
+        Availability::AtMinIsr | Availability::Full => {
+            format!("{} a leader that accepts writes", have(topics))
+        }
     }
 }
 
 /// Says since when and why, and what to do.
 fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
-    let Impact { down, hung, trouble, followers, leaders, since_wall_ms, .. } = impact;
-    let since = since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
+    let Impact {
+        down,
+        hung,
+        trouble,
+        followers,
+        leaders,
+        since_wall_ms,
+        ..
+    } = impact;
+    let since = since_wall_ms
+        .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
+        .unwrap_or_default();
     let is = |count: usize| if count == 1 { "is" } else { "are" };
     let (cause, next): (String, Text) = match (down.len(), followers.len()) {
         (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
             let brokers = join_and(leaders);
-            let next =
-                leaders.iter().map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker))).collect();
-            (format!(", because other brokers do not copy from {brokers}"), next)
+            let next = leaders
+                .iter()
+                .map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker)))
+                .collect();
+            (
+                format!(", because other brokers do not copy from {brokers}"),
+                next,
+            )
         }
         (0, 0) => (String::new(), Text::default()),
         (0, count) if leaders.is_empty() => {
@@ -101,47 +157,81 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             )
         }
         (0, count) => (
-            format!(", because {} {} not in sync with {}", join_and(followers), is(count), join_and(leaders)),
+            format!(
+                ", because {} {} not in sync with {}",
+                join_and(followers),
+                is(count),
+                join_and(leaders)
+            ),
             " If this lasts, check their disks and the network between them.".into(),
         ),
         (_, _) if *trouble == BrokerTrouble::CutOff => {
             let brokers = join_and(down);
             (
                 format!(", because clients cannot reach {brokers}"),
-                text!(" Check the client listener, advertised.listeners and the network of {brokers}."),
+                text!(
+                    " Check the client listener, advertised.listeners and the network of {brokers}."
+                ),
             )
         }
         (count, _) if *trouble == BrokerTrouble::DiskHangs => {
-            let disk = if count == 1 { "the disk of" } else { "the disks of" };
-            let next = down.iter().map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker))).collect();
-            (format!(", because {disk} {} {}", join_and(down), if count == 1 { "hangs" } else { "hang" }), next)
+            let disk = if count == 1 {
+                "the disk of"
+            } else {
+                "the disks of"
+            };
+            let next = down
+                .iter()
+                .map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker)))
+                .collect();
+            (
+                format!(
+                    ", because {disk} {} {}",
+                    join_and(down),
+                    if count == 1 { "hangs" } else { "hang" }
+                ),
+                next,
+            )
         }
         (count, _) if *trouble == BrokerTrouble::Unresponsive => {
             let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(down));
-            (format!(", because {brokers} {does} not respond"), text!(" Check the host and the disk of {brokers}."))
+            (
+                format!(", because {brokers} {does} not respond"),
+                text!(" Check the host and the disk of {brokers}."),
+            )
         }
-        (count, _) => {
-            (format!(", because {} {} down", join_and(down), is(count)), text!(" {}.", start_or_restart(down, hung)))
-        }
+        (count, _) => (
+            format!(", because {} {} down", join_and(down), is(count)),
+            text!(" {}.", start_or_restart(down, hung)),
+        ),
     };
     (since + &cause, next)
 }
 
 /// Says why a broker leads more or fewer partitions than the others, and what to do.
 pub fn leadership_text(view: &LeadershipView) -> Text {
-    let LeadershipView { broker, led, mean, preferred, leads_for, led_by } = view;
+    let LeadershipView {
+        broker,
+        led,
+        mean,
+        preferred,
+        leads_for,
+        led_by,
+    } = view;
     let lent: u32 = led_by.values().sum();
     let borrowed: u32 = leads_for.values().sum();
     let why: Text = if led < mean && 0 < lent {
         let lead = if led_by.len() == 1 { "leads" } else { "lead" };
         text!(
-            "{lent} others belong to it, and {} {lead} them: they return to it when it has been healthy for a while.",
+            "{lent} others belong to it, and {} {lead} them: they return to it when it has been \
+             healthy for a while.",
             join_and(led_by.keys())
         )
     } else if mean < led && led.saturating_sub(borrowed) <= mean + mean / 4 + 1 {
         let it = if leads_for.len() == 1 { "it" } else { "them" };
         text!(
-            "For {borrowed} of them, {} should lead: they return to {it} when it has been healthy for a while.",
+            "For {borrowed} of them, {} should lead: they return to {it} when it has been \
+             healthy for a while.",
             join_and(leads_for.keys())
         )
     } else {
@@ -150,19 +240,31 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
             actions::balance(BalanceGoal::Leaders)
         )
     };
-    text!("{broker} leads {}, and the mean is {mean}. {}", count_text(*led, "partition"), why)
+    text!(
+        "{broker} leads {}, and the mean is {mean}. {}",
+        count_text(*led, "partition"),
+        why
+    )
 }
 
 /// Begins an answer about a broker with why it leads more or fewer partitions than the others.
 ///
-/// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could give them partitions.
-pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView, failed: &BTreeSet<BrokerId>) {
-    let LeadershipView { broker, led, mean, .. } = view;
+/// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could
+/// give them partitions.
+pub fn add_leadership(
+    explanation: &mut Explanation,
+    view: &LeadershipView,
+    failed: &BTreeSet<BrokerId>,
+) {
+    let LeadershipView {
+        broker, led, mean, ..
+    } = view;
     let first = if failed.is_empty() {
         leadership_text(view)
     } else {
         text!(
-            "{broker} leads {}, and the mean is {mean}. Leaders stay uneven until the failure of {} is over.",
+            "{broker} leads {}, and the mean is {mean}. Leaders stay uneven until the failure of \
+             {} is over.",
             count_text(*led, "partition"),
             join_and(failed)
         )
@@ -178,5 +280,8 @@ pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView, fail
 
 /// Returns the sentences, each with a word in front that readers find at once.
 pub(super) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> Text {
-    impacts.iter().map(|impact| wrap(&text!("NOW: {}", impact_text(impact, now_wall_ms)), style)).collect()
+    impacts
+        .iter()
+        .map(|impact| wrap(&text!("NOW: {}", impact_text(impact, now_wall_ms)), style))
+        .collect()
 }

@@ -1,5 +1,5 @@
-//! The story of an incident in parts, for the web page and for reports: the result, each stage with its time, the votes, the
-//! plan, the candidates and all records.
+//! The story of an incident in parts, for the web page and for reports: the result, each stage with
+//! its time, the votes, the plan, the candidates and all records.
 
 use std::time::Duration;
 
@@ -10,16 +10,19 @@ use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;
 use tanist_model::operator::group::GroupsView;
 use tanist_model::operator::incident::{
-    IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in, finding_of,
-    silence_before,
+    IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in,
+    finding_of, silence_before,
 };
 use tanist_model::plan::{CandidateResult, LeaderChoice, PlanDigest};
-use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry};
+use tanist_model::record::{
+    Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry,
+};
 
 use super::Style;
 use super::formatting::{
-    TopicNames, as_sentence, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas,
-    precise_duration_text, table, table_text, time_text, utc_minute_text, utc_seconds, utc_text, wrap,
+    TopicNames, as_sentence, capitalized, count_text, duration_text, escape, full_sentence,
+    join_and, join_commas, precise_duration_text, table, table_text, time_text, utc_minute_text,
+    utc_seconds, utc_text, wrap,
 };
 use super::history::{record as record_text, subjects, summary};
 use super::review::{outcome as review_outcome, review_lines};
@@ -114,34 +117,60 @@ pub struct RecordText {
     pub details: String,
 }
 
-/// Tells an incident from its records, oldest first: its last failure, and all records. Returns `None` if they do not begin
-/// with an incident.
-pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout: Duration) -> Option<IncidentStory> {
+/// Tells an incident from its records, oldest first: its last failure, and all records. Returns
+/// `None` if they do not begin with an incident.
+pub fn incident_story(
+    entries: &[AuditEntry],
+    now_wall_ms: u64,
+    session_timeout: Duration,
+) -> Option<IncidentStory> {
     let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
     let last_failure = failures_in(&records).next_back()?;
     let report = IncidentReport::from_records(last_failure, session_timeout)?;
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     // The plan that worked, or else the last one.
     let plans = failover_plans(last_failure.iter().copied());
-    let worked = plans.iter().find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
-    let (decision, outcome) =
-        worked.or(plans.last()).map_or((None, None), |(decision, outcome)| (Some(*decision), *outcome));
+    let worked = plans
+        .iter()
+        .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+    let (decision, outcome) = worked
+        .or(plans.last())
+        .map_or((None, None), |(decision, outcome)| {
+            (Some(*decision), *outcome)
+        });
     let finding = decision.and_then(|decision| decision.finding.as_ref());
-    let finding = finding.or_else(|| last_failure.iter().find_map(|record| finding_of(&record.body)));
-    let choices = decision.and_then(|decision| decision.plan.as_ref()).map(|plan| &plan.choices);
+    let finding = finding.or_else(|| {
+        last_failure
+            .iter()
+            .find_map(|record| finding_of(&record.body))
+    });
+    let choices = decision
+        .and_then(|decision| decision.plan.as_ref())
+        .map(|plan| &plan.choices);
     Some(IncidentStory {
         headline: headline(&report),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         stages: outcome
-            .map(|outcome| stages(outcome, finding, report.broker, decision.map(silence_before)))
+            .map(|outcome| {
+                stages(
+                    outcome,
+                    finding,
+                    report.broker,
+                    decision.map(silence_before),
+                )
+            })
             .unwrap_or_default(),
         votes: finding.map(votes).unwrap_or_default(),
         signs: finding
             .and_then(sentences::gray_evidence)
             .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
         plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
-        choices: choices.into_iter().flatten().map(|choice| choice_text(choice, &names)).collect(),
+        choices: choices
+            .into_iter()
+            .flatten()
+            .map(|choice| choice_text(choice, &names))
+            .collect(),
         records: record_texts(entries, now_wall_ms),
         report,
         session_timeout,
@@ -151,27 +180,38 @@ pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout:
 fn headline(report: &IncidentReport) -> String {
     let led = count_text(report.partitions_led, "partition");
     let result = match &report.response {
-        IncidentResponse::MovedLeadership { after: Some(after), .. } if 0 < report.partitions_led => {
+        IncidentResponse::MovedLeadership {
+            after: Some(after), ..
+        } if 0 < report.partitions_led => {
             format!("its {led} had new leaders after {}", duration_text(*after))
         }
         IncidentResponse::MovedLeadership { .. } => "other brokers have taken over".to_owned(),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
         IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
-        IncidentResponse::NoAction(_) if report.partitions_led == 0 => "it led no partitions".to_owned(),
+        IncidentResponse::NoAction(_) if report.partitions_led == 0 => {
+            "it led no partitions".to_owned()
+        }
         IncidentResponse::NoAction(_) => "Tanist did not act".to_owned(),
         IncidentResponse::Failed(_) => "Tanist's plan did not work".to_owned(),
         IncidentResponse::Unfinished => "Tanist is working on it".to_owned(),
     };
-    full_sentence(&format!("{}, and {result}", sentences::problem(report.kind, report.broker)))
+    full_sentence(&format!(
+        "{}, and {result}",
+        sentences::problem(report.kind, report.broker)
+    ))
 }
 
 fn reason(report: &IncidentReport) -> Text {
     match &report.response {
-        IncidentResponse::MovedLeadership { .. } | IncidentResponse::AwaitedApproval | IncidentResponse::Unfinished => {
-            Text::default()
+        IncidentResponse::MovedLeadership { .. }
+        | IncidentResponse::AwaitedApproval
+        | IncidentResponse::Unfinished => Text::default(),
+        IncidentResponse::WouldHaveActed => {
+            "In mode auto, it would have moved the leadership to other brokers.".into()
         }
-        IncidentResponse::WouldHaveActed => "In mode auto, it would have moved the leadership to other brokers.".into(),
-        IncidentResponse::NoAction(why) => as_sentence(&sentences::inaction(why, &TopicNames::default())),
+        IncidentResponse::NoAction(why) => {
+            as_sentence(&sentences::inaction(why, &TopicNames::default()))
+        }
         IncidentResponse::Failed(status) => text!("Result: {}.", sentences::outcome(*status)),
     }
 }
@@ -182,17 +222,28 @@ pub fn response_text(report: &IncidentReport) -> String {
         IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
             "other brokers took over".to_owned()
         }
-        IncidentResponse::MovedLeadership { new_leaders, .. } => format!("{} took over", join_and(new_leaders)),
+        IncidentResponse::MovedLeadership { new_leaders, .. } => {
+            format!("{} took over", join_and(new_leaders))
+        }
         IncidentResponse::WouldHaveActed => match report.in_mode_auto {
-            Some(time) => format!("only observed; mode auto would have needed about {}", duration_text(time)),
+            Some(time) => format!(
+                "only observed; mode auto would have needed about {}",
+                duration_text(time)
+            ),
             None => "only observed".to_owned(),
         },
         IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
-            format!("held: {}", join_and(sentences::objections(objections, &TopicNames::default())))
+            format!(
+                "held: {}",
+                join_and(sentences::objections(objections, &TopicNames::default()))
+            )
         }
         IncidentResponse::NoAction(why) => {
-            format!("no action: {}", sentences::inaction(why, &TopicNames::default()).plain())
+            format!(
+                "no action: {}",
+                sentences::inaction(why, &TopicNames::default()).plain()
+            )
         }
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
         IncidentResponse::Unfinished => "not finished".to_owned(),
@@ -209,37 +260,79 @@ pub fn kafka_alone_text(outage: Option<Outage>) -> String {
     }
 }
 
-/// Like [`kafka_alone_text`], but also says if the time is calculated. In a list, that would stand in each line.
+/// Like [`kafka_alone_text`], but also says if the time is calculated. In a list, that would stand
+/// in each line.
 pub(super) fn kafka_alone_with_source(outage: Option<Outage>) -> String {
-    let source = if matches!(outage, Some(Outage::About(_))) { " (calculated)" } else { "" };
+    let source = if matches!(outage, Some(Outage::About(_))) {
+        " (calculated)"
+    } else {
+        ""
+    };
     format!("{}{source}", kafka_alone_text(outage))
 }
 
 /// Returns the stages until the new leaders were confirmed. Clients do not wait for the later ones.
-fn stages(outcome: &Outcome, finding: Option<&Finding>, broker: BrokerId, silence: Option<Duration>) -> Vec<Stage> {
+fn stages(
+    outcome: &Outcome,
+    finding: Option<&Finding>,
+    broker: BrokerId,
+    silence: Option<Duration>,
+) -> Vec<Stage> {
     let silence = silence.unwrap_or_default();
     let mut entries = outcome.timeline.clone();
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
-    let is_confirmed =
-        |entry: &TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
-    let count = entries.iter().position(is_confirmed).map_or(entries.len(), |last| last + 1);
+    let is_confirmed = |entry: &TimelineEntry| {
+        matches!(
+            entry.stage,
+            FailoverStage::Verified | FailoverStage::VerifiedByOne
+        )
+    };
+    let count = entries
+        .iter()
+        .position(is_confirmed)
+        .map_or(entries.len(), |last| last + 1);
     let is_gray = finding.is_some_and(|finding| finding.kind.is_gray());
     let stage = |entry: &TimelineEntry| {
-        let nodes = finding.map(sentences::unreachable_votes).unwrap_or_default();
+        let nodes = finding
+            .map(sentences::unreachable_votes)
+            .unwrap_or_default();
         let (name, text) = match entry.stage {
-            FailoverStage::Suspected if is_gray => ("Suspected", "The first signs of the failure appear.".to_owned()),
-            FailoverStage::Confirmed if is_gray => ("Confirmed", format!("{nodes} see it. The plan is ready.")),
-            FailoverStage::Suspected => ("Suspected", format!("Tanist's leader misses an answer of {broker}.")),
-            FailoverStage::Confirmed => ("Confirmed", format!("{nodes} cannot reach it. The plan is ready.")),
+            FailoverStage::Suspected if is_gray => (
+                "Suspected",
+                "The first signs of the failure appear.".to_owned(),
+            ),
+            FailoverStage::Confirmed if is_gray => {
+                ("Confirmed", format!("{nodes} see it. The plan is ready."))
+            }
+            FailoverStage::Suspected => (
+                "Suspected",
+                format!("Tanist's leader misses an answer of {broker}."),
+            ),
+            FailoverStage::Confirmed => (
+                "Confirmed",
+                format!("{nodes} cannot reach it. The plan is ready."),
+            ),
             FailoverStage::Committed => ("Recorded", "Two nodes have stored the plan.".to_owned()),
             FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
             FailoverStage::Answered(_) => ("Accepted", "Kafka has elected them.".to_owned()),
             FailoverStage::Verified => ("Verified", "Two brokers show the new leaders.".to_owned()),
-            FailoverStage::VerifiedByOne => ("Verified", "One broker shows the new leaders.".to_owned()),
+            FailoverStage::VerifiedByOne => {
+                ("Verified", "One broker shows the new leaders.".to_owned())
+            }
         };
-        let waits_for_kafka = is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
-        let waited_for = if waits_for_kafka { WaitedFor::Kafka } else { WaitedFor::Tanist };
-        Stage { after: silence.saturating_add(Duration::from_micros(entry.after_us)), waited_for, name, text }
+        let waits_for_kafka =
+            is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
+        let waited_for = if waits_for_kafka {
+            WaitedFor::Kafka
+        } else {
+            WaitedFor::Tanist
+        };
+        Stage {
+            after: silence.saturating_add(Duration::from_micros(entry.after_us)),
+            waited_for,
+            name,
+            text,
+        }
     };
     let last_answer = Stage {
         after: Duration::ZERO,
@@ -248,12 +341,17 @@ fn stages(outcome: &Outcome, finding: Option<&Finding>, broker: BrokerId, silenc
         text: format!("{broker} answers for the last time."),
     };
     let before = (!silence.is_zero()).then_some(last_answer);
-    before.into_iter().chain(entries.iter().take(count).map(stage)).collect()
+    before
+        .into_iter()
+        .chain(entries.iter().take(count).map(stage))
+        .collect()
 }
 
 fn votes(finding: &Finding) -> Vec<VoteText> {
     let vote = |(node, cast): (&NodeId, &tanist_model::finding::Vote)| {
-        let seen = cast.reachability.map_or("no answer", sentences::reachability);
+        let seen = cast
+            .reachability
+            .map_or("no answer", sentences::reachability);
         VoteText {
             node: *node,
             reachability: cast.reachability,
@@ -277,7 +375,11 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
     finding.votes.iter().map(vote).collect()
 }
 
-fn plan_facts(decision: &Decision, entries: &[AuditEntry], names: &TopicNames) -> Option<PlanFacts> {
+fn plan_facts(
+    decision: &Decision,
+    entries: &[AuditEntry],
+    names: &TopicNames,
+) -> Option<PlanFacts> {
     let (plan, digest) = (decision.plan.as_ref()?, decision.plan_digest?);
     let review = entries.iter().find_map(|entry| match &entry.record.body {
         Body::Review(review) => Some(review_lines(review)),
@@ -289,24 +391,38 @@ fn plan_facts(decision: &Decision, entries: &[AuditEntry], names: &TopicNames) -
             let objections = super::plans::ruling_lines(ruling, names);
             match objections.split_first() {
                 Some((_, [])) | None => sentences::ruling(ruling),
-                Some((_, reasons)) => reasons.iter().map(|line| line.trim()).collect::<Vec<_>>().join(". "),
+                Some((_, reasons)) => reasons
+                    .iter()
+                    .map(|line| line.trim())
+                    .collect::<Vec<_>>()
+                    .join(". "),
             }
         },
     );
     Some(PlanFacts {
         digest,
-        steps: plan.steps.iter().map(|step| sentences::action(&step.action)).collect(),
+        steps: plan
+            .steps
+            .iter()
+            .map(|step| sentences::action(&step.action))
+            .collect(),
         risk: sentences::risk(plan.risk).to_owned(),
         guard,
         review: review.unwrap_or_else(|| {
-            decision.review.map(|outcome| full_sentence(&review_outcome(outcome))).into_iter().collect()
+            decision
+                .review
+                .map(|outcome| full_sentence(&review_outcome(outcome)))
+                .into_iter()
+                .collect()
         }),
     })
 }
 
 fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
     let kafka = match choice.kafka_choice {
-        Some(broker) if choice.chosen == Some(broker) => "Kafka would have chosen the same.".to_owned(),
+        Some(broker) if choice.chosen == Some(broker) => {
+            "Kafka would have chosen the same.".to_owned()
+        }
         Some(broker) => format!("Kafka would have chosen {broker}."),
         None => "Kafka would have chosen none.".to_owned(),
     };
@@ -319,12 +435,26 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
                 CandidateResult::Score(score) => Some(score.weighted_permille),
                 CandidateResult::Ineligible(_) => None,
             },
-            why: if is_chosen { winner_text(choice) } else { passed_over_text(choice, candidate.broker) },
+            why: if is_chosen {
+                winner_text(choice)
+            } else {
+                passed_over_text(choice, candidate.broker)
+            },
         }
     });
     let mut candidates: Vec<CandidateText> = candidates.collect();
-    candidates.sort_by_key(|candidate| (!candidate.is_chosen, candidate.score.is_none(), candidate.score));
-    ChoiceText { partitions: names.partitions(&choice.partitions), why: kafka, candidates }
+    candidates.sort_by_key(|candidate| {
+        (
+            !candidate.is_chosen,
+            candidate.score.is_none(),
+            candidate.score,
+        )
+    });
+    ChoiceText {
+        partitions: names.partitions(&choice.partitions),
+        why: kafka,
+        candidates,
+    }
 }
 
 /// Returns each record as a line, with the complete record behind it.
@@ -334,7 +464,10 @@ pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText>
     let text = |entry: &AuditEntry| RecordText {
         index: entry.index,
         at: exact_time(entry.record.wall_ms, now_wall_ms),
-        about: entry.record.incident.and_then(|id| subjects.get(&id).cloned()),
+        about: entry
+            .record
+            .incident
+            .and_then(|id| subjects.get(&id).cloned()),
         summary: capitalized(&summary(&entry.record, &names).plain()),
         details: record_text(entry, Style::plain(u16::MAX)).plain(),
     };
@@ -351,7 +484,8 @@ fn exact_time(wall_ms: u64, now_wall_ms: u64) -> String {
     }
 }
 
-/// Returns the answer to `tanist report`: first how long clients waited with and without Tanist, then each incident.
+/// Returns the answer to `tanist report`: first how long clients waited with and without Tanist,
+/// then each incident.
 pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     let now = view.now_wall_ms;
     let mut text = wrap(&totals(view), style);
@@ -359,8 +493,18 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     if view.incidents.is_empty() {
         return text;
     }
-    let mut table =
-        table(style, &["incident", "time (UTC)", "problem", "partitions", "no leader for", "kafka alone", "tanist"]);
+    let mut table = table(
+        style,
+        &[
+            "incident",
+            "time (UTC)",
+            "problem",
+            "partitions",
+            "no leader for",
+            "kafka alone",
+            "tanist",
+        ],
+    );
     for one in &view.incidents {
         table.add_row([
             one.id.to_string(),
@@ -374,10 +518,14 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     }
     text.push(&format!("\n{}\n", table_text(&table)));
     if view.has_more {
-        text.push(&wrap("There are more incidents: choose a shorter time.", style));
+        text.push(&wrap(
+            "There are more incidents: choose a shorter time.",
+            style,
+        ));
     }
     let basis = text!(
-        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was measured. Details: {}",
+        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was \
+         measured. Details: {}",
         view.session_timeout.as_millis(),
         actions::command("tanist why inc-NUMBER")
     );
@@ -386,7 +534,13 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
         report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
     };
     if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
-        text.push(&wrap(&text!("To undo the last failover once {broker} works: {}", actions::undo(*id)), style));
+        text.push(&wrap(
+            &text!(
+                "To undo the last failover once {broker} works: {}",
+                actions::undo(*id)
+            ),
+            style,
+        ));
     }
     text
 }
@@ -396,31 +550,62 @@ fn pages(view: &IncidentsView, style: Style) -> String {
     let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
     for page in &view.pages {
         let lasted = duration_text(page_time(page, view.now_wall_ms));
-        let lasted = if page.ended_wall_ms.is_some() { lasted } else { format!("{lasted}, not over") };
-        let paged_after = duration_text(Duration::from_millis(page.sent_wall_ms.saturating_sub(page.began_wall_ms)));
-        table.add_row([utc_seconds(page.began_wall_ms), lasted, paged_after, escape(&page.title)]);
+        let lasted = if page.ended_wall_ms.is_some() {
+            lasted
+        } else {
+            format!("{lasted}, not over")
+        };
+        let paged_after = duration_text(Duration::from_millis(
+            page.sent_wall_ms.saturating_sub(page.began_wall_ms),
+        ));
+        table.add_row([
+            utc_seconds(page.began_wall_ms),
+            lasted,
+            paged_after,
+            escape(&page.title),
+        ]);
     }
-    if view.pages.is_empty() { String::new() } else { format!("\n{}\n", table_text(&table)) }
+    if view.pages.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}\n", table_text(&table))
+    }
 }
 
 fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
-    Duration::from_millis(page.ended_wall_ms.unwrap_or(now_wall_ms).saturating_sub(page.began_wall_ms))
+    Duration::from_millis(
+        page.ended_wall_ms
+            .unwrap_or(now_wall_ms)
+            .saturating_sub(page.began_wall_ms),
+    )
 }
 
 /// Names the consumer groups that an incident affects.
 pub fn consumer_groups(view: &GroupsView) -> String {
     const NAMED_MAX: usize = 20;
-    let GroupsView { groups, silent_brokers, .. } = view;
+    let GroupsView {
+        groups,
+        silent_brokers,
+        ..
+    } = view;
     let mut text = match view.count {
         0 => "none that Tanist may see".to_owned(),
         count if count <= NAMED_MAX => join_and(groups.iter().map(|group| escape(&group.name))),
         count => {
-            let named = join_commas(groups.iter().take(NAMED_MAX).map(|group| escape(&group.name)));
+            let named = join_commas(
+                groups
+                    .iter()
+                    .take(NAMED_MAX)
+                    .map(|group| escape(&group.name)),
+            );
             format!("{named} and {} more", count - NAMED_MAX)
         }
     };
     if !silent_brokers.is_empty() {
-        text.push_str(&format!(" (perhaps more, because {} did not answer)", join_and(silent_brokers)));
+        text.push_str(&format!(
+            " (perhaps more, because {} did not answer)",
+            join_and(silent_brokers)
+        ));
     }
     text
 }
@@ -428,8 +613,12 @@ pub fn consumer_groups(view: &GroupsView) -> String {
 /// Says how long the partitions of a broker had no leader that worked.
 pub fn outage_text(report: &IncidentReport, now_wall_ms: u64) -> String {
     match report.outage(now_wall_ms) {
-        Some(time) if matches!(report.response, IncidentResponse::MovedLeadership { .. }) => duration_text(time),
-        Some(time) if matches!(report.kafka_alone, Some(Outage::Measured(_))) => duration_text(time),
+        Some(time) if matches!(report.response, IncidentResponse::MovedLeadership { .. }) => {
+            duration_text(time)
+        }
+        Some(time) if matches!(report.kafka_alone, Some(Outage::Measured(_))) => {
+            duration_text(time)
+        }
         Some(time) => format!("about {}", duration_text(time)),
         None if report.partitions_led == 0 => "-".to_owned(),
         None => "unknown".to_owned(),
@@ -438,15 +627,31 @@ pub fn outage_text(report: &IncidentReport, now_wall_ms: u64) -> String {
 
 /// Sums up a period: how many brokers failed, and how long clients waited with and without Tanist.
 pub fn totals(view: &IncidentsView) -> String {
-    let asked = view.now_wall_ms.saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
-    let oldest = view.incidents.last().map(|oldest| oldest.began_wall_ms).filter(|_| view.has_more);
+    let asked = view
+        .now_wall_ms
+        .saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
+    let oldest = view
+        .incidents
+        .last()
+        .map(|oldest| oldest.began_wall_ms)
+        .filter(|_| view.has_more);
     let period = match (oldest, view.since.as_secs() / 86_400) {
         (None, days @ 2..) => format!("In the last {days} days"),
-        _ => format!("Since {}", time_text(oldest.unwrap_or(asked), view.now_wall_ms)),
+        _ => format!(
+            "Since {}",
+            time_text(oldest.unwrap_or(asked), view.now_wall_ms)
+        ),
     };
-    let failures: Vec<&IncidentReport> =
-        view.incidents.iter().filter(|incident| incident.kafka_alone.is_some()).collect();
-    let paged_for = view.pages.iter().map(|page| page_time(page, view.now_wall_ms)).sum();
+    let failures: Vec<&IncidentReport> = view
+        .incidents
+        .iter()
+        .filter(|incident| incident.kafka_alone.is_some())
+        .collect();
+    let paged_for = view
+        .pages
+        .iter()
+        .map(|page| page_time(page, view.now_wall_ms))
+        .sum();
     let paged = match view.pages.len() {
         0 => String::new(),
         count => format!(
@@ -459,19 +664,35 @@ pub fn totals(view: &IncidentsView) -> String {
         return format!("{period}, no leader has failed.{paged}");
     }
     let sum = |wait: &dyn Fn(&IncidentReport) -> Option<Duration>| {
-        failures.iter().filter_map(|incident| wait(incident)).fold(Duration::ZERO, Duration::saturating_add)
+        failures
+            .iter()
+            .filter_map(|incident| wait(incident))
+            .fold(Duration::ZERO, Duration::saturating_add)
     };
-    let (with, alone) =
-        (sum(&|one| one.outage(view.now_wall_ms)), sum(&|one| one.outage_without_tanist(view.now_wall_ms)));
-    let times = if failures.len() == 1 { "once".to_owned() } else { format!("{} times", failures.len()) };
+    let (with, alone) = (
+        sum(&|one| one.outage(view.now_wall_ms)),
+        sum(&|one| one.outage_without_tanist(view.now_wall_ms)),
+    );
+    let times = if failures.len() == 1 {
+        "once".to_owned()
+    } else {
+        format!("{} times", failures.len())
+    };
     let mut text = format!(
-        "{period}, leaders have failed {times}. Their partitions had no working leader for {} in total.",
+        "{period}, leaders have failed {times}. Their partitions had no working leader for {} in \
+         total.",
         duration_text(with)
     );
     if with < alone {
-        text.push_str(&format!(" With Kafka alone, it would have been about {} (calculated).", duration_text(alone)));
+        text.push_str(&format!(
+            " With Kafka alone, it would have been about {} (calculated).",
+            duration_text(alone)
+        ));
     }
-    if failures.iter().any(|incident| incident.in_mode_auto.is_some()) {
+    if failures
+        .iter()
+        .any(|incident| incident.in_mode_auto.is_some())
+    {
         let auto = sum(&|one| one.in_mode_auto.or_else(|| one.outage(view.now_wall_ms)));
         text.push_str(&format!(
             " With Tanist in mode auto, it would have been about {} (calculated).",
@@ -484,17 +705,32 @@ pub fn totals(view: &IncidentsView) -> String {
 /// Returns a report about one incident in Markdown, for a post-mortem.
 pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     let report = &story.report;
-    let mut text = format!("# {}: {}\n\n{}", report.id, sentences::problem(report.kind, report.broker), story.headline);
+    let mut text = format!(
+        "# {}: {}\n\n{}",
+        report.id,
+        sentences::problem(report.kind, report.broker),
+        story.headline
+    );
     if !story.reason.is_empty() {
         text.push_str(&format!(" {}", story.reason.plain()));
     }
     let end = report.end.map_or_else(
         || "still open".to_owned(),
-        |end| format!("{} UTC: {}", utc_text(end.wall_ms), sentences::resolution(end.resolution)),
+        |end| {
+            format!(
+                "{} UTC: {}",
+                utc_text(end.wall_ms),
+                sentences::resolution(end.resolution)
+            )
+        },
     );
     text.push_str(&format!(
-        "\n\n- Began: {} UTC\n- Ended: {end}\n- Partitions without a working leader: {} for {}\n- Kafka alone: \
-         {}\n",
+        "\n\
+         \n\
+         - Began: {} UTC\n\
+         - Ended: {end}\n\
+         - Partitions without a working leader: {} for {}\n\
+         - Kafka alone: {}\n",
         utc_text(report.began_wall_ms),
         report.partitions_led,
         outage_text(report, now_wall_ms),
@@ -504,24 +740,69 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         if rows.is_empty() {
             return;
         }
-        text.push_str(&format!("\n## {title}\n\n| {} |\n|{}\n", head.join(" | "), " --- |".repeat(head.len())));
+        text.push_str(&format!(
+            "\n## {title}\n\n| {} |\n|{}\n",
+            head.join(" | "),
+            " --- |".repeat(head.len())
+        ));
         for row in rows {
             let cells: Vec<String> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
             text.push_str(&format!("| {} |\n", cells.join(" | ")));
         }
     };
-    let stage = |stage: &Stage| vec![precise_duration_text(stage.after), stage.name.to_owned(), stage.text.clone()];
-    section("Failover", &["Time", "Stage", "What happened"], story.stages.iter().map(stage).collect());
-    let vote = |vote: &VoteText| vec![vote.node.to_string(), vote.seen.clone(), vote.vote.to_owned()];
-    section("How the nodes voted", &["Node", "Answer of the broker", "Vote"], story.votes.iter().map(vote).collect());
+    let stage = |stage: &Stage| {
+        vec![
+            precise_duration_text(stage.after),
+            stage.name.to_owned(),
+            stage.text.clone(),
+        ]
+    };
+    section(
+        "Failover",
+        &["Time", "Stage", "What happened"],
+        story.stages.iter().map(stage).collect(),
+    );
+    let vote = |vote: &VoteText| {
+        vec![
+            vote.node.to_string(),
+            vote.seen.clone(),
+            vote.vote.to_owned(),
+        ]
+    };
+    section(
+        "How the nodes voted",
+        &["Node", "Answer of the broker", "Vote"],
+        story.votes.iter().map(vote).collect(),
+    );
     let candidates = story.choices.iter().flat_map(|choice| {
         choice.candidates.iter().map(|candidate| {
-            let score = candidate.score.map_or_else(|| "-".to_owned(), |score| score.to_string());
-            vec![choice.partitions.clone(), candidate.broker.to_string(), score, candidate.why.clone()]
+            let score = candidate
+                .score
+                .map_or_else(|| "-".to_owned(), |score| score.to_string());
+            vec![
+                choice.partitions.clone(),
+                candidate.broker.to_string(),
+                score,
+                candidate.why.clone(),
+            ]
         })
     });
-    section("Who could lead", &["Partitions", "Broker", "Score", "Why"], candidates.collect());
-    let record = |record: &RecordText| vec![record.index.to_string(), record.at.clone(), record.summary.clone()];
-    section("Records", &["Record", "Time (UTC)", "What happened"], story.records.iter().map(record).collect());
+    section(
+        "Who could lead",
+        &["Partitions", "Broker", "Score", "Why"],
+        candidates.collect(),
+    );
+    let record = |record: &RecordText| {
+        vec![
+            record.index.to_string(),
+            record.at.clone(),
+            record.summary.clone(),
+        ]
+    };
+    section(
+        "Records",
+        &["Record", "Time (UTC)", "What happened"],
+        story.records.iter().map(record).collect(),
+    );
     text
 }

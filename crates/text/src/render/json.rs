@@ -8,15 +8,21 @@ use super::{Style, answer_text};
 use tanist_model::action::Action;
 use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse};
 
-/// Returns an answer as one line of JSON: its version, its kind, and its content under the name of the kind. If its text
-/// offers something to do next, `actions` lists that.
+/// Returns an answer as one line of JSON: its version, its kind, and its content under the name of
+/// the kind. If its text offers something to do next, `actions` lists that.
 ///
 /// Errors: those of the serializer.
 pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
     let mut fields = match serde_json::to_value(answer)? {
         // The only key is the name of the variant.
-        Value::Object(tagged) => tagged.into_iter().flat_map(|(kind, content)| fields(&kind, content)).collect(),
-        kind => Map::from_iter([("version".to_owned(), OPERATOR_VERSION.into()), ("kind".to_owned(), kind)]),
+        Value::Object(tagged) => tagged
+            .into_iter()
+            .flat_map(|(kind, content)| fields(&kind, content))
+            .collect(),
+        kind => Map::from_iter([
+            ("version".to_owned(), OPERATOR_VERSION.into()),
+            ("kind".to_owned(), kind),
+        ]),
     };
     let actions = actions_of(answer);
     if !actions.is_empty() {
@@ -28,7 +34,10 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
 /// Returns what the text of an answer offers to do next, each action once.
 pub fn actions_of(answer: &OperatorResponse) -> Vec<Action> {
     let (text, mut commands) = (answer_text(answer, Style::plain(u16::MAX)), BTreeSet::new());
-    text.actions().filter(|action| commands.insert(&action.command)).cloned().collect()
+    text.actions()
+        .filter(|action| commands.insert(&action.command))
+        .cloned()
+        .collect()
 }
 
 /// Returns the result of a local command, or an error, as one line of JSON.
@@ -51,9 +60,16 @@ mod tests {
 
     #[test]
     fn every_answer_has_version_and_kind() {
-        let done = OperatorResponse::Done { record: Some(RecordIndex(7)), plan: None, copying: None };
+        let done = OperatorResponse::Done {
+            record: Some(RecordIndex(7)),
+            plan: None,
+            copying: None,
+        };
         let line = answer(&done).unwrap();
-        assert_eq!(line, "{\"done\":{\"plan\":null,\"record\":7},\"kind\":\"done\",\"version\":1}\n");
+        assert_eq!(
+            line,
+            "{\"done\":{\"plan\":null,\"record\":7},\"kind\":\"done\",\"version\":1}\n"
+        );
         assert_eq!(
             answer(&OperatorResponse::OutcomeUnknown).unwrap(),
             concat!(
@@ -62,7 +78,10 @@ mod tests {
                 "\n"
             )
         );
-        let lost = OperatorResponse::NoQuorum { term: Term(3), reachable_nodes: vec![NodeId(1)] };
+        let lost = OperatorResponse::NoQuorum {
+            term: Term(3),
+            reachable_nodes: vec![NodeId(1)],
+        };
         assert!(answer(&lost).unwrap().contains("\"kind\":\"no_quorum\""));
     }
 }

@@ -1,4 +1,5 @@
-//! The first lines of the web page: does the cluster work, what happened, what did Tanist do, what should the reader do?
+//! The first lines of the web page: does the cluster work, what happened, what did Tanist do, what
+//! should the reader do?
 
 use super::risks::{stopped_text, targets_text};
 use tanist_model::change::ChangeStatus;
@@ -58,68 +59,142 @@ pub struct IncidentAnswers {
     pub plan: Option<PlanDigest>,
 }
 
-/// `partition_count` is the number of all partitions. `failures` forecasts what the next failure stops, the worst first.
-pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> Overview {
+/// `partition_count` is the number of all partitions. `failures` forecasts what the next failure
+/// stops, the worst first.
+pub fn overview(
+    view: &StatusView,
+    partition_count: Option<u32>,
+    failures: &[FailureForecast],
+) -> Overview {
     let (urgency, headline, more) = verdict(view, partition_count, failures);
-    let incidents = view.incidents.iter().map(|incident| answers(incident, view)).collect();
-    let urgent = view.alerts.iter().filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
-    let (first, others): (Vec<_>, Vec<_>) = urgent.partition(|alert| Some(*alert) == headline_alert(view));
+    let incidents = view
+        .incidents
+        .iter()
+        .map(|incident| answers(incident, view))
+        .collect();
+    let urgent = view
+        .alerts
+        .iter()
+        .filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
+    let (first, others): (Vec<_>, Vec<_>) =
+        urgent.partition(|alert| Some(*alert) == headline_alert(view));
     let steps = first.iter().flat_map(|alert| AlertText::of(alert).details);
-    let alerts = others.iter().map(|alert| (alert.key.clone(), format!("{}.", alert.title))).collect();
-    let waiting = view.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+    let alerts = others
+        .iter()
+        .map(|alert| (alert.key.clone(), format!("{}.", alert.title)))
+        .collect();
+    let waiting = view
+        .changes
+        .iter()
+        .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
     // An incident says what to do about its broker.
-    let has_incident = |broker: &BrokerId| view.incidents.iter().any(|incident| incident.broker == *broker);
+    let has_incident = |broker: &BrokerId| {
+        view.incidents
+            .iter()
+            .any(|incident| incident.broker == *broker)
+    };
     let is_new = |impact: &&Impact| impact.down.is_empty() || !impact.down.iter().all(has_incident);
     let advice = view.impacts.iter().filter(is_new).map(impact_advice);
     let advice = advice.filter(|advice| !advice.is_empty());
-    let work = waiting.map(open_change).chain(open_restart(view.restart.as_ref()));
+    let work = waiting
+        .map(open_change)
+        .chain(open_restart(view.restart.as_ref()));
     let mut to_do: Vec<Text> = Vec::new();
     let hindrances = super::status::hindrances(view, str::to_owned).into_iter();
-    for line in hindrances.chain(advice).chain(steps).chain(work).chain(view.problems.iter().map(Text::from)) {
+    for line in hindrances
+        .chain(advice)
+        .chain(steps)
+        .chain(work)
+        .chain(view.problems.iter().map(Text::from))
+    {
         if !to_do.contains(&line) {
             to_do.push(line);
         }
     }
-    Overview { urgency, headline, more, incidents, to_do, alerts }
+    Overview {
+        urgency,
+        headline,
+        more,
+        incidents,
+        to_do,
+        alerts,
+    }
 }
 
-/// Returns the alert that the first line is about. Some pages are not about partitions, for example if no client can connect.
+/// Returns the alert that the first line is about. Some pages are not about partitions, for example
+/// if no client can connect.
 fn headline_alert(view: &StatusView) -> Option<&Notification> {
-    let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
-    if view.impacts.is_empty() { view.alerts.iter().find(is_outage) } else { None }
+    let is_outage =
+        |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
+    if view.impacts.is_empty() {
+        view.alerts.iter().find(is_outage)
+    } else {
+        None
+    }
 }
 
-fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> (Urgency, String, String) {
+fn verdict(
+    view: &StatusView,
+    partition_count: Option<u32>,
+    failures: &[FailureForecast],
+) -> (Urgency, String, String) {
     if let Some(impact) = view.impacts.first() {
         let mut whole = impact.clone();
-        for other in view.impacts.iter().skip(1).filter(|other| other.effect == impact.effect) {
+        for other in view
+            .impacts
+            .iter()
+            .skip(1)
+            .filter(|other| other.effect == impact.effect)
+        {
             for (topic, count) in &other.topics {
                 let sum = whole.topics.entry(topic.clone()).or_default();
                 *sum = sum.saturating_add(*count);
             }
         }
-        return (Urgency::Outage, impact_headline(&whole), impacts_reason(&view.impacts, view.now_wall_ms));
+        return (
+            Urgency::Outage,
+            impact_headline(&whole),
+            impacts_reason(&view.impacts, view.now_wall_ms),
+        );
     }
     if let Some(page) = headline_alert(view) {
         let since = format!("Since {}.", time_text(page.since_wall_ms, view.now_wall_ms));
-        return (Urgency::Outage, format!("{}.", capitalized(&page.title)), since);
+        return (
+            Urgency::Outage,
+            format!("{}.", capitalized(&page.title)),
+            since,
+        );
     }
     if let Some(others) = super::status::cut_off_from(view) {
-        let more = "They still replace failed brokers if they reach each other, and otherwise only Kafka does.";
-        return (Urgency::Unknown, format!("{} cannot reach {others}.", view.node), more.to_owned());
+        let more = "They still replace failed brokers if they reach each other, and otherwise only \
+                    Kafka does.";
+        return (
+            Urgency::Unknown,
+            format!("{} cannot reach {others}.", view.node),
+            more.to_owned(),
+        );
     }
     if view.quorum == Quorum::Lost {
-        return (Urgency::Unknown, "Tanist cannot act.".to_owned(), "Its nodes have no leader.".to_owned());
+        return (
+            Urgency::Unknown,
+            "Tanist cannot act.".to_owned(),
+            "Its nodes have no leader.".to_owned(),
+        );
     }
     match partition_count {
         // A user without rights sees an empty cluster, too.
-        Some(0) if !view.missing.contains(&MissingData::Topology) => {
-            (Urgency::Unknown, "Tanist sees no topics.".to_owned(), String::new())
-        }
+        Some(0) if !view.missing.contains(&MissingData::Topology) => (
+            Urgency::Unknown,
+            "Tanist sees no topics.".to_owned(),
+            String::new(),
+        ),
         Some(count) if !view.missing.contains(&MissingData::Topology) => {
             if let Some(calm) = view.works_again_for {
                 let headline = format!("All {} are served again.", count_text(count, "partition"));
-                let more = format!("Clients noticed a failure until {} ago.", duration_text(calm));
+                let more = format!(
+                    "Clients noticed a failure until {} ago.",
+                    duration_text(calm)
+                );
                 return (Urgency::AtRisk, headline, more);
             }
             let headline = if count == 1 {
@@ -128,13 +203,26 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
                 format!("All {} are served.", count_text(count, "partition"))
             };
             let has_failed = view.brokers.iter().any(|broker| broker.is_unreachable());
-            let is_at_risk = has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
-            let urgency = if is_at_risk { Urgency::AtRisk } else { Urgency::Fine };
-            (urgency, headline, failures.first().map(next_failure).unwrap_or_default())
+            let is_at_risk =
+                has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
+            let urgency = if is_at_risk {
+                Urgency::AtRisk
+            } else {
+                Urgency::Fine
+            };
+            (
+                urgency,
+                headline,
+                failures.first().map(next_failure).unwrap_or_default(),
+            )
         }
         _ => {
             let why = "It has no current metadata from Kafka.".to_owned();
-            (Urgency::Unknown, "This node does not know how the cluster is.".to_owned(), why)
+            (
+                Urgency::Unknown,
+                "This node does not know how the cluster is.".to_owned(),
+                why,
+            )
         }
     }
 }
@@ -142,69 +230,138 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
 /// Says what the worst single failure would stop now.
 fn next_failure(forecast: &FailureForecast) -> String {
     let failed = targets_text(&forecast.failed);
-    stopped_text(forecast).map(|stopped| format!("If {failed} fails now, {stopped}.")).unwrap_or_default()
+    stopped_text(forecast)
+        .map(|stopped| format!("If {failed} fails now, {stopped}."))
+        .unwrap_or_default()
 }
 
 fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
-    let IncidentView { id, kind, broker, open_for, state, failed_over, failback, .. } = incident;
+    let IncidentView {
+        id,
+        kind,
+        broker,
+        open_for,
+        state,
+        failed_over,
+        failback,
+        ..
+    } = incident;
     let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
     let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
     let done: Text = match (state, failback) {
-        (Some(IncidentState::PendingApproval(_)), _) => "Tanist made a plan, which waits for approval.".into(),
-        (Some(IncidentState::WouldAct(_)), _) => {
-            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership.".into()
+        (Some(IncidentState::PendingApproval(_)), _) => {
+            "Tanist made a plan, which waits for approval.".into()
         }
-        (Some(IncidentState::InFlight(_)), Some(_)) => text!("Tanist is returning the leadership to {broker}."),
-        (Some(IncidentState::InFlight(_)), None) => "Tanist is moving the leadership to other brokers.".into(),
+        (Some(IncidentState::WouldAct(_)), _) => {
+            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership."
+                .into()
+        }
+        (Some(IncidentState::InFlight(_)), Some(_)) => {
+            text!("Tanist is returning the leadership to {broker}.")
+        }
+        (Some(IncidentState::InFlight(_)), None) => {
+            "Tanist is moving the leadership to other brokers.".into()
+        }
         (_, Some(failback)) => {
-            text!("Tanist returns the leadership to {broker} {}.", super::status::failback_time(failback))
+            text!(
+                "Tanist returns the leadership to {broker} {}.",
+                super::status::failback_time(failback)
+            )
         }
         (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
-            text!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+            text!(
+                "Nothing: {}.",
+                sentences::inaction(why, &TopicNames::default())
+            )
         }
-        _ if *failed_over && *kind == FindingKind::SlowFollower => "Tanist has taken it out of the ISRs.".into(),
+        _ if *failed_over && *kind == FindingKind::SlowFollower => {
+            "Tanist has taken it out of the ISRs.".into()
+        }
         _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
-        (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::LeftInIsr(_)))), None) => {
-            "It leads no partitions now, so Tanist has nothing to move.".into()
-        }
+        (
+            Some(IncidentState::NoAction(Inaction::NoPlan(
+                NoPlan::NothingAffected | NoPlan::LeftInIsr(_),
+            ))),
+            None,
+        ) => "It leads no partitions now, so Tanist has nothing to move.".into(),
         (Some(IncidentState::NoAction(why)), None) => {
-            text!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+            text!(
+                "Nothing: {}.",
+                sentences::inaction(why, &TopicNames::default())
+            )
         }
-        (Some(IncidentState::Executed { status, .. }), None) => text!("Its plan: {}.", sentences::outcome(*status)),
+        (Some(IncidentState::Executed { status, .. }), None) => {
+            text!("Its plan: {}.", sentences::outcome(*status))
+        }
         (None, None) => "Tanist has not decided yet.".into(),
     };
     let consequences = super::fast_failover::consequences(incident);
-    let done = consequences.iter().fold(done, |text, clause| text!("{} But {clause}.", text));
-    let answers_again = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
+    let done = consequences
+        .iter()
+        .fold(done, |text, clause| text!("{} But {clause}.", text));
+    let answers_again = view
+        .brokers
+        .iter()
+        .any(|listed| listed.id == *broker && listed.answers());
     let to_do = match state {
-        Some(IncidentState::PendingApproval(_)) => Some("Approve the plan, or reject it.".to_owned()),
+        Some(IncidentState::PendingApproval(_)) => {
+            Some("Approve the plan, or reject it.".to_owned())
+        }
         _ if *kind == FindingKind::MetadataLagging && failback.is_none() => {
-            let leads = view.brokers.iter().any(|listed| listed.id == *broker && 0 < listed.partitions_led);
-            let help =
-                if leads { " If its disk hangs, stop it, so that other brokers lead its partitions." } else { "" };
-            Some(format!("Check the disk of {broker}, and its connection to the controllers.{help}"))
+            let leads = view
+                .brokers
+                .iter()
+                .any(|listed| listed.id == *broker && 0 < listed.partitions_led);
+            let help = if leads {
+                " If its disk hangs, stop it, so that other brokers lead its partitions."
+            } else {
+                ""
+            };
+            Some(format!(
+                "Check the disk of {broker}, and its connection to the controllers.{help}"
+            ))
         }
-        _ if kind.is_gray() => sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{remedy}.")),
+        _ if kind.is_gray() => {
+            sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{remedy}."))
+        }
         _ if answers_again || failback.is_some() => None,
-        _ if *kind == FindingKind::ClientListenerUnreachable => {
-            Some(format!("Check the client listener, advertised.listeners and the network of {broker}."))
+        _ if *kind == FindingKind::ClientListenerUnreachable => Some(format!(
+            "Check the client listener, advertised.listeners and the network of {broker}."
+        )),
+        _ if *kind == FindingKind::BrokerUnresponsive => {
+            Some(format!("Restart {broker}, or check its host."))
         }
-        _ if *kind == FindingKind::BrokerUnresponsive => Some(format!("Restart {broker}, or check its host.")),
         _ if kind.has_stopped() => Some(format!("Start {broker} again.")),
         _ => Some(format!("Check {broker}.")),
     };
     let happened = if kind.is_gray() && failback.is_some() {
-        format!("{}. Noticed at {noticed_at}.", sentences::past_problem(*kind, *broker))
+        format!(
+            "{}. Noticed at {noticed_at}.",
+            sentences::past_problem(*kind, *broker)
+        )
     } else if answers_again && !kind.is_gray() {
-        format!("{}. Noticed at {noticed_at}. Now it answers.", sentences::past_problem(*kind, *broker))
+        format!(
+            "{}. Noticed at {noticed_at}. Now it answers.",
+            sentences::past_problem(*kind, *broker)
+        )
     } else {
-        format!("{}. Noticed at {noticed_at}.", sentences::problem(*kind, *broker))
+        format!(
+            "{}. Noticed at {noticed_at}.",
+            sentences::problem(*kind, *broker)
+        )
     };
     let plan = match state {
         Some(IncidentState::PendingApproval(plan)) => Some(*plan),
         _ => None,
     };
-    IncidentAnswers { id: *id, broker: *broker, happened: capitalized(&happened), done, to_do, plan }
+    IncidentAnswers {
+        id: *id,
+        broker: *broker,
+        happened: capitalized(&happened),
+        done,
+        to_do,
+        plan,
+    }
 }
 
 #[cfg(test)]
@@ -217,17 +374,27 @@ mod tests {
 
     fn lines(overview: &Overview) -> String {
         let to_do = overview.to_do.iter().map(Text::plain);
-        [overview.headline.clone(), overview.more.clone()].into_iter().chain(to_do).collect::<Vec<_>>().join("|")
+        [overview.headline.clone(), overview.more.clone()]
+            .into_iter()
+            .chain(to_do)
+            .collect::<Vec<_>>()
+            .join("|")
     }
 
     #[test]
     fn outage_comes_first_and_the_lost_majority_is_not_hidden() {
         let mut view = StatusView::empty();
-        assert_eq!(lines(&overview(&view, Some(6), &[])), "All 6 partitions are served.|");
+        assert_eq!(
+            lines(&overview(&view, Some(6), &[])),
+            "All 6 partitions are served.|"
+        );
         assert_eq!(overview(&view, None, &[]).urgency, Urgency::Unknown);
         view.quorum = Quorum::Lost;
         let text = lines(&overview(&view, Some(6), &[]));
-        assert!(text.starts_with("Tanist cannot act.|") && text.contains("Start the nodes"), "{text}");
+        assert!(
+            text.starts_with("Tanist cannot act.|") && text.contains("Start the nodes"),
+            "{text}"
+        );
         view.impacts.push(Impact {
             effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
@@ -239,16 +406,27 @@ mod tests {
             since_wall_ms: None,
         });
         let text = lines(&overview(&view, Some(6), &[]));
-        let expected = "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down.|";
-        assert!(text.starts_with(expected) && text.contains("Tanist cannot act:"), "{text}");
+        let expected =
+            "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down.|";
+        assert!(
+            text.starts_with(expected) && text.contains("Tanist cannot act:"),
+            "{text}"
+        );
         assert!(text.ends_with("|Start b1 and restart b2."), "{text}");
     }
 
     #[test]
     fn open_restart_is_shown() {
-        let view = StatusView { restart: Some(Restart::sample("b1 b2")), ..StatusView::empty() };
+        let view = StatusView {
+            restart: Some(Restart::sample("b1 b2")),
+            ..StatusView::empty()
+        };
         let text = lines(&overview(&view, Some(6), &[]));
-        assert!(text.contains("|ada runs a restart.") && text.contains("|Not restarted yet: b1 and b2|"), "{text}");
+        assert!(
+            text.contains("|ada runs a restart.")
+                && text.contains("|Not restarted yet: b1 and b2|"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -257,9 +435,23 @@ mod tests {
             details: vec![format!("Check {key}.")],
             ..Notification::new(key, level, &format!("{key} fails"), 0)
         };
-        let alerts = vec![alert("login", AlertLevel::Page), alert("n3", AlertLevel::Ticket)];
-        let overview = overview(&StatusView { alerts, now_wall_ms: 1, ..StatusView::empty() }, Some(6), &[]);
-        assert_eq!(lines(&overview), "Login fails.|Since 00:00:00 UTC.|Check login.");
+        let alerts = vec![
+            alert("login", AlertLevel::Page),
+            alert("n3", AlertLevel::Ticket),
+        ];
+        let overview = overview(
+            &StatusView {
+                alerts,
+                now_wall_ms: 1,
+                ..StatusView::empty()
+            },
+            Some(6),
+            &[],
+        );
+        assert_eq!(
+            lines(&overview),
+            "Login fails.|Since 00:00:00 UTC.|Check login."
+        );
         assert_eq!(overview.alerts, [("n3".to_owned(), "n3 fails.".to_owned())]);
     }
 }

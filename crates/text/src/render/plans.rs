@@ -1,4 +1,5 @@
-//! Plans for people: first their state and the next command, then reasons and steps, then the scores of all candidates.
+//! Plans for people: first their state and the next command, then reasons and steps, then the
+//! scores of all candidates.
 
 use tanist_model::operator::view::{PlanState, PlanView};
 use tanist_model::plan::{Action, CandidateResult, LeaderChoice, Plan, Precondition, Step};
@@ -18,27 +19,46 @@ pub(super) fn plans(plans: &[PlanView], style: Style) -> Text {
     if plans.is_empty() {
         return "no open plans\n".into();
     }
-    let mut table = table(style, &["plan", "incident", "reason", "state", "steps", "risk"]);
+    let mut table = table(
+        style,
+        &["plan", "incident", "reason", "state", "steps", "risk"],
+    );
     for view in plans {
         table.add_row([
             view.digest.short(),
             view.incident.to_string(),
             sentences::origin(&view.plan.origin),
             plan_state(&view.state),
-            join_commas(view.plan.steps.iter().map(|step| sentences::action(&step.action))),
+            join_commas(
+                view.plan
+                    .steps
+                    .iter()
+                    .map(|step| sentences::action(&step.action)),
+            ),
             view.plan.risk.to_string(),
         ]);
     }
-    text!("{}\nDetails of a plan: {}\n", table_text(&table), actions::command("tanist plan show PLAN"))
+    text!(
+        "{}\nDetails of a plan: {}\n",
+        table_text(&table),
+        actions::command("tanist plan show PLAN")
+    )
 }
 
 /// Says where a plan stands.
 pub(super) fn plan_state(state: &PlanState) -> String {
     match state {
-        PlanState::PendingApproval { approvals_needed, approved_by, expires_in } => {
+        PlanState::PendingApproval {
+            approvals_needed,
+            approved_by,
+            expires_in,
+        } => {
             let approved = match approved_by.len() {
                 0 => String::new(),
-                _ => format!("; {} approved it", join_and(approved_by.iter().map(|person| escape(&person.0)))),
+                _ => format!(
+                    "; {} approved it",
+                    join_and(approved_by.iter().map(|person| escape(&person.0)))
+                ),
             };
             format!(
                 "waits for the approval of {} and expires in {}{approved}",
@@ -74,14 +94,28 @@ pub fn plan_without_actions(view: &PlanView, style: Style) -> String {
 /// `next` says what people can do with the plan.
 fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
     let names = TopicNames::from_map(&view.topics);
-    let mut text = wrap(&format!("{} {}", plan_name(&view.digest), plan_state(&view.state)), style);
+    let mut text = wrap(
+        &format!("{} {}", plan_name(&view.digest), plan_state(&view.state)),
+        style,
+    );
     text.extend(next.iter().map(|line| wrap(line, style)));
     let mut lines = vec![String::new()];
-    lines.extend(view.ruling.iter().flat_map(|ruling| ruling_lines(ruling, &names)));
-    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)));
+    lines.extend(
+        view.ruling
+            .iter()
+            .flat_map(|ruling| ruling_lines(ruling, &names)),
+    );
+    lines.extend(
+        view.review
+            .iter()
+            .flat_map(|review| super::review_lines(review)),
+    );
     lines.extend(plan_lines(&view.plan, &names));
     lines.push(String::new());
-    lines.push(format!("{}, decided in record {}, digest {}", view.incident, view.decision_record, view.digest));
+    lines.push(format!(
+        "{}, decided in record {}, digest {}",
+        view.incident, view.decision_record, view.digest
+    ));
     text.extend(lines.iter().map(|line| wrap(line, style)));
     text
 }
@@ -91,7 +125,9 @@ pub(super) fn ruling_lines(ruling: &GuardRuling, names: &TopicNames) -> Vec<Stri
     let mut lines = vec![format!("Guard: {}", sentences::ruling(ruling))];
     if let GuardRuling::Held(objections) = ruling {
         lines.extend(
-            objections.iter().map(|found| format!("  {}: {}", found.name(), sentences::objection(found, names))),
+            objections
+                .iter()
+                .map(|found| format!("  {}: {}", found.name(), sentences::objection(found, names))),
         );
     }
     lines
@@ -99,28 +135,49 @@ pub(super) fn ruling_lines(ruling: &GuardRuling, names: &TopicNames) -> Vec<Stri
 
 /// Returns reason, risk, steps, side effects, candidates and undo of a plan.
 pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
-    let mut lines =
-        vec![format!("Reason: {}", sentences::origin(&plan.origin)), format!("Risk: {}", sentences::risk(plan.risk))];
-    lines.extend(plan.parent.as_ref().map(|parent| format!("Follows {}", plan_name(parent))));
+    let mut lines = vec![
+        format!("Reason: {}", sentences::origin(&plan.origin)),
+        format!("Risk: {}", sentences::risk(plan.risk)),
+    ];
+    lines.extend(
+        plan.parent
+            .as_ref()
+            .map(|parent| format!("Follows {}", plan_name(parent))),
+    );
     lines.push("Steps".to_owned());
     lines.extend(plan.steps.iter().flat_map(|step| step_lines(step, names)));
     if !plan.records_at_risk.is_empty() || !plan.left_in_isr.is_empty() {
         lines.push("Side effects".to_owned());
     }
-    lines.extend(plan.left_in_isr.chunks(1).map(|left| format!("  {}", fast_failover::left_in_isr(left))));
+    lines.extend(
+        plan.left_in_isr
+            .chunks(1)
+            .map(|left| format!("  {}", fast_failover::left_in_isr(left))),
+    );
     for risk in &plan.records_at_risk {
         let records = risk.records.map_or_else(
             || "an unknown number of acks=1 records".to_owned(),
             |records| count_text(records, "acks=1 record"),
         );
-        lines.push(format!("  {} could lose {records}", names.partitions(&risk.partitions)));
+        lines.push(format!(
+            "  {} could lose {records}",
+            names.partitions(&risk.partitions)
+        ));
     }
     lines.push("New leaders (lower scores are better)".to_owned());
-    lines.extend(plan.choices.iter().flat_map(|choice| choice_lines(choice, names)));
+    lines.extend(
+        plan.choices
+            .iter()
+            .flat_map(|choice| choice_lines(choice, names)),
+    );
     if !plan.undo.is_empty() {
         lines.push("Replica order that failback and `tanist undo` restore".to_owned());
         lines.extend(plan.undo.iter().map(|original| {
-            format!("  {}: {}", names.partitions(&original.partitions), join_commas(&original.replicas))
+            format!(
+                "  {}: {}",
+                names.partitions(&original.partitions),
+                join_commas(&original.replicas)
+            )
         }));
     }
     lines
@@ -128,7 +185,11 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
 
 /// Says what a step does and when, without its partitions.
 pub fn step_text(step: &Step) -> String {
-    format!("{} {}", sentences::action(&step.action), sentences::when(step.when))
+    format!(
+        "{} {}",
+        sentences::action(&step.action),
+        sentences::when(step.when)
+    )
 }
 
 fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
@@ -142,7 +203,10 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
         )
     }));
     if !step.preconditions.is_empty() {
-        let preconditions = step.preconditions.iter().map(|condition| precondition_text(condition, &step.action));
+        let preconditions = step
+            .preconditions
+            .iter()
+            .map(|condition| precondition_text(condition, &step.action));
         lines.push(format!("     only if {}", join_and(preconditions)));
     }
     lines
@@ -150,13 +214,20 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
 
 fn precondition_text(precondition: &Precondition, action: &Action) -> String {
     match precondition {
-        Precondition::MovesStillValid => "the replicas are unchanged and the new leader is in sync".to_owned(),
+        Precondition::MovesStillValid => {
+            "the replicas are unchanged and the new leader is in sync".to_owned()
+        }
         Precondition::StillUnreachable(broker) => format!("a majority still cannot reach {broker}"),
         Precondition::StillFailing(broker, kind) => {
-            format!("a majority still sees that {}", sentences::problem(*kind, *broker))
+            format!(
+                "a majority still sees that {}",
+                sentences::problem(*kind, *broker)
+            )
         }
         Precondition::Reachable(broker) => format!("{broker} is reachable"),
-        Precondition::AllInSync if action.moves().is_empty() => "all partitions are in sync".to_owned(),
+        Precondition::AllInSync if action.moves().is_empty() => {
+            "all partitions are in sync".to_owned()
+        }
         Precondition::AllInSync => "all replicas are in sync".to_owned(),
         Precondition::NotReassigning => "no reassignment is in progress".to_owned(),
     }
@@ -166,19 +237,37 @@ fn precondition_text(precondition: &Precondition, action: &Action) -> String {
 pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<String> {
     let partitions = names.partitions(&choice.partitions);
     if let (Some(chosen), true) = (choice.chosen, choice.candidates.is_empty()) {
-        return vec![format!("  {partitions}: {chosen}, the first in the restored replica order")];
+        return vec![format!(
+            "  {partitions}: {chosen}, the first in the restored replica order"
+        )];
     }
-    let chosen = choice.chosen.map_or_else(|| "no eligible replica".to_owned(), |broker| broker.to_string());
+    let chosen = choice.chosen.map_or_else(
+        || "no eligible replica".to_owned(),
+        |broker| broker.to_string(),
+    );
     let kafka = match choice.kafka_choice {
-        Some(broker) if choice.chosen == Some(broker) => "Kafka alone would choose the same".to_owned(),
+        Some(broker) if choice.chosen == Some(broker) => {
+            "Kafka alone would choose the same".to_owned()
+        }
         Some(broker) => format!("Kafka alone would choose {broker}"),
         None => "Kafka alone would choose none".to_owned(),
     };
-    let candidates = choice.candidates.iter().map(|candidate| match &candidate.result {
-        CandidateResult::Score(score) => format!("    {}: {}", candidate.broker, sentences::score(score)),
-        CandidateResult::Ineligible(why) => {
-            format!("    {}: not eligible, because {}", candidate.broker, sentences::ineligible(*why))
-        }
-    });
-    std::iter::once(format!("  {partitions}: {chosen} ({kafka})")).chain(candidates).collect()
+    let candidates = choice
+        .candidates
+        .iter()
+        .map(|candidate| match &candidate.result {
+            CandidateResult::Score(score) => {
+                format!("    {}: {}", candidate.broker, sentences::score(score))
+            }
+            CandidateResult::Ineligible(why) => {
+                format!(
+                    "    {}: not eligible, because {}",
+                    candidate.broker,
+                    sentences::ineligible(*why)
+                )
+            }
+        });
+    std::iter::once(format!("  {partitions}: {chosen} ({kafka})"))
+        .chain(candidates)
+        .collect()
 }

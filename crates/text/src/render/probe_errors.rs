@@ -10,35 +10,58 @@ use tanist_model::snapshot::MissingData;
 use super::formatting::{capitalized, escape, join_and, join_commas};
 
 /// Returns one line for each reason, with the remedy.
-pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluster: Option<&ClusterId>) -> Vec<String> {
+pub(super) fn probe_error_lines(
+    unavailable: &BTreeSet<UnavailableProbe>,
+    cluster: Option<&ClusterId>,
+) -> Vec<String> {
     let reasons: BTreeSet<ProbeError> = unavailable.iter().map(|failed| failed.error).collect();
     let line = |why: ProbeError| {
-        let probes: Vec<_> = unavailable.iter().filter(|failed| failed.error == why).collect();
-        let subjects: BTreeSet<&str> = probes.iter().map(|failed| probe_subject(failed.probe)).collect();
+        let probes: Vec<_> = unavailable
+            .iter()
+            .filter(|failed| failed.error == why)
+            .collect();
+        let subjects: BTreeSet<&str> = probes
+            .iter()
+            .map(|failed| probe_subject(failed.probe))
+            .collect();
         let brokers: BTreeSet<_> = probes.iter().filter_map(|failed| failed.broker).collect();
-        let brokers = if brokers.is_empty() { String::new() } else { format!(" of {}", join_and(brokers)) };
+        let brokers = if brokers.is_empty() {
+            String::new()
+        } else {
+            format!(" of {}", join_and(brokers))
+        };
         let remedy = remedy(why, cluster);
-        format!("{}{brokers} ({}): {remedy}", join_commas(subjects), probe_error_name(why))
+        format!(
+            "{}{brokers} ({}): {remedy}",
+            join_commas(subjects),
+            probe_error_name(why)
+        )
     };
     reasons.into_iter().map(line).collect()
 }
 
-/// Says what Kafka does not show to this node's user. `partition_count` is the number of partitions that it sees.
+/// Says what Kafka does not show to this node's user. `partition_count` is the number of partitions
+/// that it sees.
 pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<String> {
     let subjects = |why: ProbeError| {
-        let probes = view.unavailable_probes.iter().filter(|failed| failed.error == why);
+        let probes = view
+            .unavailable_probes
+            .iter()
+            .filter(|failed| failed.error == why);
         let subjects: BTreeSet<&str> = probes.map(|failed| probe_subject(failed.probe)).collect();
         (!subjects.is_empty()).then(|| capitalized(&join_commas(subjects)))
     };
     let lines = [
-        (partition_count == Some(0))
-            .then(|| "Topics. Either there are none, or this user lacks Describe on them.".to_owned()),
-        subjects(ProbeError::Denied).map(|subjects| format!("{subjects}. This user lacks Describe on the cluster.")),
+        (partition_count == Some(0)).then(|| {
+            "Topics. Either there are none, or this user lacks Describe on them.".to_owned()
+        }),
+        subjects(ProbeError::Denied)
+            .map(|subjects| format!("{subjects}. This user lacks Describe on the cluster.")),
         subjects(ProbeError::Unsupported)
             .map(|subjects| format!("{subjects}. This cluster does not offer the requests.")),
         view.missing.contains(&MissingData::MinIsr).then(|| {
-            "The settings of some topics, so it cannot tell whether they have enough replicas in sync for writes with \
-             acks=all. This needs DescribeConfigs on them."
+            "The settings of some topics, so it cannot tell whether they have enough replicas in \
+             sync for writes with acks=all. This needs DescribeConfigs on them."
                 .to_owned()
         }),
     ];
@@ -48,7 +71,10 @@ pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<S
 /// Returns one line that says what a node cannot check, why, and how to fix it.
 pub fn probe_error_line(probe: ProbeKind, why: ProbeError) -> String {
     let (subject, reason) = (probe_subject(probe), probe_error_name(why));
-    format!("this node cannot check {subject} ({reason}): {}", remedy(why, None))
+    format!(
+        "this node cannot check {subject} ({reason}): {}",
+        remedy(why, None)
+    )
 }
 
 pub(super) fn probe_subject(probe: ProbeKind) -> &'static str {
@@ -66,28 +92,40 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
     match why {
         ProbeError::NotTried => "wait a few seconds".to_owned(),
         ProbeError::Denied => {
-            "run `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights".to_owned()
+            "run `tanist doctor --acls --config FILE` to see how to give this node's user the \
+             missing rights"
+                .to_owned()
         }
-        ProbeError::LoginFailed(_) => "this node cannot log in; \"Problems of this node\" says what to do".to_owned(),
+        ProbeError::LoginFailed(_) => {
+            "this node cannot log in; \"Problems of this node\" says what to do".to_owned()
+        }
         ProbeError::Throttled => {
-            "raise the request quota for the client ID of this node (setting kafka.\"client.id\")".to_owned()
+            "raise the request quota for the client ID of this node (setting kafka.\"client.id\")"
+                .to_owned()
         }
         ProbeError::ConnectionLimit => {
             "the broker closes new connections immediately: raise its max.connections.per.ip or \
-                                        max.connections, or correct the security protocol of this node"
+             max.connections, or correct the security protocol of this node"
                 .to_owned()
         }
         ProbeError::NoRoute => "check the network and the DNS of this node".to_owned(),
         ProbeError::Malformed => {
-            "check that this node's bootstrap servers are Kafka listeners, and that it uses their security protocol"
+            "check that this node's bootstrap servers are Kafka listeners, and that it uses \
+             their security protocol"
                 .to_owned()
         }
         ProbeError::WrongCluster => {
-            let own = cluster.map(|id| format!(" {}", escape(&id.0))).unwrap_or_default();
+            let own = cluster
+                .map(|id| format!(" {}", escape(&id.0)))
+                .unwrap_or_default();
             format!("this node belongs to cluster{own}: correct its bootstrap servers")
         }
-        ProbeError::NoAnswer => "check that Kafka is running, and that this node can reach its addresses".to_owned(),
-        ProbeError::Stale => "the answer came too late: check the network if this continues".to_owned(),
+        ProbeError::NoAnswer => {
+            "check that Kafka is running, and that this node can reach its addresses".to_owned()
+        }
+        ProbeError::Stale => {
+            "the answer came too late: check the network if this continues".to_owned()
+        }
         ProbeError::Unsupported => "update Kafka to version 3.9 or later".to_owned(),
     }
 }

@@ -1,11 +1,15 @@
-//! `tanist replay`: whether recorded decisions give the same result again, and what other settings would have changed.
+//! `tanist replay`: whether recorded decisions give the same result again, and what other settings
+//! would have changed.
 
 use tanist_model::operator::dry_run::{
-    DifferenceCause, ReplayDifference, ReplayRefusal, ReplayView, ReplayedDecision, Silence, SilenceEnd,
+    DifferenceCause, ReplayDifference, ReplayRefusal, ReplayView, ReplayedDecision, Silence,
+    SilenceEnd,
 };
 
 use super::Style;
-use super::formatting::{TopicNames, count_text, duration_text, escape, join_and, utc_seconds, wrap};
+use super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, utc_seconds, wrap,
+};
 use super::history::plan_name;
 use super::what_if::{conclusion_text, leader_text};
 use crate::{Text, actions, text};
@@ -17,11 +21,16 @@ pub(super) fn replay(view: &ReplayView, style: Style) -> Text {
         lines.push(Text::default());
         lines.extend(decision_lines(decision, &names));
     }
-    let mut after_first = view.decisions.iter().skip_while(|decision| decision.difference.is_none()).skip(1);
+    let mut after_first = view
+        .decisions
+        .iter()
+        .skip_while(|decision| decision.difference.is_none())
+        .skip(1);
     if view.is_repeatable() && after_first.next().is_some() {
         lines.push(Text::default());
         lines.push(
-            "Each decision is replayed on the cluster as it really was, so the later ones might not have been needed."
+            "Each decision is replayed on the cluster as it really was, so the later ones might \
+             not have been needed."
                 .into(),
         );
     }
@@ -30,57 +39,105 @@ pub(super) fn replay(view: &ReplayView, style: Style) -> Text {
 
 fn headline(view: &ReplayView) -> Text {
     let (incident, all) = (view.question.incident, view.decisions.len());
-    let differing = view.decisions.iter().filter(|decision| decision.difference.is_some()).count();
-    let tried =
-        escape(&join_and(view.question.set.iter().map(|setting| format!("{}={}", setting.name, setting.value))));
+    let differing = view
+        .decisions
+        .iter()
+        .filter(|decision| decision.difference.is_some())
+        .count();
+    let tried = escape(&join_and(
+        view.question
+            .set
+            .iter()
+            .map(|setting| format!("{}={}", setting.name, setting.value)),
+    ));
     let decisions = count_text(all, "decision");
     let silence = view.silence.as_ref().map(silence_text);
     match (differing, silence) {
-        _ if !view.is_repeatable() => text!("{incident}: the replay differs for {differing} of {decisions}."),
+        _ if !view.is_repeatable() => {
+            text!("{incident}: the replay differs for {differing} of {decisions}.")
+        }
         (0, None) if tried.is_empty() => {
             text!("{incident}: the replay gives the same plan and verdict for {decisions}.")
         }
         (0, None) => text!("{incident}: {tried} would have changed nothing in {decisions}."),
         (0, Some(silence)) => text!("{incident}: {silence}"),
         (_, silence) => {
-            let silence = silence.map(|text| format!(" Also, {text}")).unwrap_or_default();
+            let silence = silence
+                .map(|text| format!(" Also, {text}"))
+                .unwrap_or_default();
             text!("{incident}: {tried} would have changed {differing} of {decisions}.{silence}")
         }
     }
 }
 
 /// Says what another `detect.timeout` would have changed.
-fn silence_text(&Silence { broker, lasted, end, recorded_timeout, tried_timeout }: &Silence) -> String {
-    let with =
-        format!("with a timeout of {} instead of {}", duration_text(tried_timeout), duration_text(recorded_timeout));
-    let (silent, apart) = (duration_text(lasted), duration_text(tried_timeout.abs_diff(recorded_timeout)));
+fn silence_text(
+    &Silence {
+        broker,
+        lasted,
+        end,
+        recorded_timeout,
+        tried_timeout,
+    }: &Silence,
+) -> String {
+    let with = format!(
+        "with a timeout of {} instead of {}",
+        duration_text(tried_timeout),
+        duration_text(recorded_timeout)
+    );
+    let (silent, apart) = (
+        duration_text(lasted),
+        duration_text(tried_timeout.abs_diff(recorded_timeout)),
+    );
     match end {
-        _ if tried_timeout < recorded_timeout => format!("{with}, Tanist would have decided {apart} sooner."),
+        _ if tried_timeout < recorded_timeout => {
+            format!("{with}, Tanist would have decided {apart} sooner.")
+        }
         _ if tried_timeout <= lasted => {
             format!(
-                "{with}, Tanist would have decided {apart} later, because {broker} was silent for at least {silent}."
+                "{with}, Tanist would have decided {apart} later, because {broker} was silent \
+                 for at least {silent}."
             )
         }
         SilenceEnd::Answered => {
-            format!("{with}, Tanist would have done nothing, because {broker} answered again after {silent}.")
+            format!(
+                "{with}, Tanist would have done nothing, because {broker} answered again after \
+                 {silent}."
+            )
         }
         SilenceEnd::NotRecorded => format!(
-            "it is not known what Tanist would have done {with}. The records show that {broker} was silent for {silent}, but not \
-             when it answered again."
+            "it is not known what Tanist would have done {with}. The records show that {broker} \
+             was silent for {silent}, but not when it answered again."
         ),
     }
 }
 
 fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> {
-    let ReplayedDecision { record, wall_ms, recorded, difference } = decision;
-    let finding = recorded.finding.map(|kind| format!(", {kind}")).unwrap_or_default();
+    let ReplayedDecision {
+        record,
+        wall_ms,
+        recorded,
+        difference,
+    } = decision;
+    let finding = recorded
+        .finding
+        .map(|kind| format!(", {kind}"))
+        .unwrap_or_default();
     let result = match (difference, &recorded.plan) {
         (Some(_), _) => "differs".to_owned(),
         (None, Some(plan)) => format!("the same {}", plan_name(plan)),
         (None, None) => "the same verdict".to_owned(),
     };
-    let mut lines = vec![text!("record {record}, {} UTC{finding}: {result}", utc_seconds(*wall_ms))];
-    let Some(ReplayDifference { cause, again, leaders }) = difference else {
+    let mut lines = vec![text!(
+        "record {record}, {} UTC{finding}: {result}",
+        utc_seconds(*wall_ms)
+    )];
+    let Some(ReplayDifference {
+        cause,
+        again,
+        leaders,
+    }) = difference
+    else {
         lines.push(text!("  {}", conclusion_text(recorded, names)));
         return lines;
     };
@@ -89,18 +146,23 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
     if again.finding != recorded.finding {
         lines.push(text!(
             "  The finding is {}.",
-            again.finding.map_or_else(|| "none".to_owned(), |kind| kind.to_string())
+            again
+                .finding
+                .map_or_else(|| "none".to_owned(), |kind| kind.to_string())
         ));
     }
     lines.extend(leaders.iter().map(|other| {
         let [again, recorded] = [other.again, other.recorded].map(leader_text);
-        text!("  The new leader of {} is {again} instead of {recorded}.", names.partitions(&other.partitions))
+        text!(
+            "  The new leader of {} is {again} instead of {recorded}.",
+            names.partitions(&other.partitions)
+        )
     }));
     lines.extend(match cause {
         DifferenceCause::TriedSettings => None,
         DifferenceCause::OtherRules => Some(text!(
-            "  Evidence and settings are the recorded ones. If the same release of Tanist has written the record, report this as \
-             a bug, with the output of `{}`.",
+            "  Evidence and settings are the recorded ones. If the same release of Tanist has \
+             written the record, report this as a bug, with the output of `{}`.",
             actions::command(format!("tanist audit show {record} -o json"))
         )),
     });
@@ -110,17 +172,22 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
 pub(super) fn replay_refusal(why: &ReplayRefusal) -> Text {
     match why {
         ReplayRefusal::NoDecisions(incident) => {
-            text!("the audit log has no decision of {incident}: see `{}`", actions::audit_list())
+            text!(
+                "the audit log has no decision of {incident}: see `{}`",
+                actions::audit_list()
+            )
         }
         ReplayRefusal::SettingsUnknown(record) => text!(
-            "cannot replay record {record}, because its settings are missing or belong to another version of Tanist: use a complete \
-             export, and the version that wrote it"
+            "cannot replay record {record}, because its settings are missing or belong to \
+             another version of Tanist: use a complete export, and the version that wrote it"
         ),
         ReplayRefusal::CannotTry { name, possible } => text!(
             "cannot try {}, because the records do not show its effect. These settings work: {}",
             escape(name),
             join_and(possible)
         ),
-        ReplayRefusal::InvalidValue { name, why } => text!("{} has an invalid value: {}", escape(name), escape(why)),
+        ReplayRefusal::InvalidValue { name, why } => {
+            text!("{} has an invalid value: {}", escape(name), escape(why))
+        }
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionProblem, PartitionView,
-    PartitionsView, ReplicaView,
+    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionProblem,
+    PartitionView, PartitionsView, ReplicaView,
 };
 use tanist_model::topology::BrokerState;
 
@@ -20,17 +20,31 @@ const METADATA_AGE_MAX: Duration = Duration::from_secs(10);
 pub(super) fn brokers(view: &BrokersView, style: Style) -> Text {
     let mut text = wrap(&brokers_summary(view), style);
     text.push(&age_warning(view.metadata_age, style));
-    let head = ["broker", "rack", "state", "leads", "replicas", "not in sync", "size", "farthest behind"];
+    let head = [
+        "broker",
+        "rack",
+        "state",
+        "leads",
+        "replicas",
+        "not in sync",
+        "size",
+        "farthest behind",
+    ];
     let mut table = table(style, &head);
     for broker in &view.brokers {
         table.add_row([
             broker.id.to_string(),
-            broker.rack.as_ref().map_or_else(|| "-".to_owned(), |rack| escape(&rack.0)),
+            broker
+                .rack
+                .as_ref()
+                .map_or_else(|| "-".to_owned(), |rack| escape(&rack.0)),
             state_text(broker),
             broker.partitions_led.to_string(),
             broker.replicas.to_string(),
             broker.replicas_out_of_sync.to_string(),
-            broker.log_bytes.map_or_else(|| "unknown".to_owned(), bytes_text),
+            broker
+                .log_bytes
+                .map_or_else(|| "unknown".to_owned(), bytes_text),
             farthest_behind(broker),
         ]);
     }
@@ -39,14 +53,26 @@ pub(super) fn brokers(view: &BrokersView, style: Style) -> Text {
 }
 
 fn brokers_summary(view: &BrokersView) -> String {
-    let down = view.brokers.iter().filter(|broker| broker.unreachable || broker.state != BrokerState::Active);
-    let down: Vec<String> = down.map(|broker| format!("{} is {}", broker.id, state_text(broker))).collect();
+    let down = view
+        .brokers
+        .iter()
+        .filter(|broker| broker.unreachable || broker.state != BrokerState::Active);
+    let down: Vec<String> = down
+        .map(|broker| format!("{} is {}", broker.id, state_text(broker)))
+        .collect();
     let total = |count: fn(&BrokerReplicasView) -> u32| view.brokers.iter().map(count).sum::<u32>();
     let replicas = match total(|broker| broker.replicas_out_of_sync) {
         0 => "all replicas are in sync".to_owned(),
-        some => format!("{some} of {} not in sync", count_text(total(|broker| broker.replicas), "replica")),
+        some => format!(
+            "{some} of {} not in sync",
+            count_text(total(|broker| broker.replicas), "replica")
+        ),
     };
-    let brokers = if down.is_empty() { "all brokers are active".to_owned() } else { join_and(down) };
+    let brokers = if down.is_empty() {
+        "all brokers are active".to_owned()
+    } else {
+        join_and(down)
+    };
     format!("{brokers}; {replicas}")
 }
 
@@ -67,7 +93,11 @@ fn farthest_behind(broker: &BrokerReplicasView) -> String {
 }
 
 pub(super) fn lag_text(lag: Lag) -> String {
-    format!("{}, {}", count_text(lag.records, "record"), duration_text(lag.time))
+    format!(
+        "{}, {}",
+        count_text(lag.records, "record"),
+        duration_text(lag.time)
+    )
 }
 
 fn age_warning(age: Duration, style: Style) -> Text {
@@ -76,7 +106,10 @@ fn age_warning(age: Duration, style: Style) -> Text {
     }
     let age = duration_text(Duration::from_secs(age.as_secs()));
     wrap(
-        &text!("THIS IS {age} OLD, because Tanist cannot read the cluster's metadata: see `{}`", actions::status()),
+        &text!(
+            "THIS IS {age} OLD, because Tanist cannot read the cluster's metadata: see `{}`",
+            actions::status()
+        ),
         style,
     )
 }
@@ -88,13 +121,22 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
         return text;
     }
     text.push(&wrap(&partitions_summary(&view.counts), style));
-    let mut table = table(style, &["partition", "problem", "leader", "in sync", "behind"]);
+    let mut table = table(
+        style,
+        &["partition", "problem", "leader", "in sync", "behind"],
+    );
     for partition in &view.partitions {
-        let in_sync = partition.replicas.iter().filter(|replica| replica.in_sync).map(|replica| replica.broker);
+        let in_sync = partition
+            .replicas
+            .iter()
+            .filter(|replica| replica.in_sync)
+            .map(|replica| replica.broker);
         table.add_row([
             format!("{}-{}", escape(&partition.topic), partition.partition),
             problem_text(partition).unwrap_or("-").to_owned(),
-            partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+            partition
+                .leader
+                .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
             join_commas(in_sync),
             behind(partition),
         ]);
@@ -103,7 +145,10 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
     let shown = u32::try_from(view.partitions.len()).unwrap_or(u32::MAX);
     match view.counts.matching(view.problem).saturating_sub(shown) {
         0 => {}
-        more => text.push(&wrap(&format!("and {more} more: add --all to see them"), style)),
+        more => text.push(&wrap(
+            &format!("and {more} more: add --all to see them"),
+            style,
+        )),
     }
     text
 }
@@ -111,15 +156,45 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
 fn partitions_summary(counts: &PartitionCounts) -> String {
     let verb = |count, one, several| if count == 1 { one } else { several };
     let problems = [
-        (counts.offline, verb(counts.offline, "has no leader", "have no leader")),
-        (counts.under_min_isr, verb(counts.under_min_isr, "refuses acks=all writes", "refuse acks=all writes")),
-        (counts.under_replicated, verb(counts.under_replicated, "is under-replicated", "are under-replicated")),
-        (counts.lagging, verb(counts.lagging, "has a lagging replica", "have a lagging replica")),
+        (
+            counts.offline,
+            verb(counts.offline, "has no leader", "have no leader"),
+        ),
+        (
+            counts.under_min_isr,
+            verb(
+                counts.under_min_isr,
+                "refuses acks=all writes",
+                "refuse acks=all writes",
+            ),
+        ),
+        (
+            counts.under_replicated,
+            verb(
+                counts.under_replicated,
+                "is under-replicated",
+                "are under-replicated",
+            ),
+        ),
+        (
+            counts.lagging,
+            verb(
+                counts.lagging,
+                "has a lagging replica",
+                "have a lagging replica",
+            ),
+        ),
     ];
     let problems = problems.into_iter().filter(|(count, _)| 0 < *count);
-    let problems: Vec<String> = problems.map(|(count, text)| format!("{count} {text}")).collect();
+    let problems: Vec<String> = problems
+        .map(|(count, text)| format!("{count} {text}"))
+        .collect();
     let all = count_text(counts.partitions, "partition");
-    if problems.is_empty() { format!("{all}, no problems") } else { format!("{all}: {}", join_and(problems)) }
+    if problems.is_empty() {
+        format!("{all}, no problems")
+    } else {
+        format!("{all}: {}", join_and(problems))
+    }
 }
 
 /// Says that no partition has a problem.
@@ -157,13 +232,23 @@ pub fn problem_text(partition: &PartitionView) -> Option<&'static str> {
 
 /// Names the replicas that are not in sync or lag.
 fn behind(partition: &PartitionView) -> String {
-    let is_behind =
-        |replica: &&ReplicaView| !replica.in_sync || replica.lag.is_some_and(|lag| LAGGING_AFTER <= lag.time);
+    let is_behind = |replica: &&ReplicaView| {
+        !replica.in_sync || replica.lag.is_some_and(|lag| LAGGING_AFTER <= lag.time)
+    };
     let replica_text = |replica: &ReplicaView| match replica.lag {
         Some(lag) if 0 < lag.records => format!("{} ({})", replica.broker, lag_text(lag)),
         Some(_) => replica.broker.to_string(),
         None => format!("{} (lag unknown)", replica.broker),
     };
-    let behind: Vec<String> = partition.replicas.iter().filter(is_behind).map(replica_text).collect();
-    if behind.is_empty() { "-".to_owned() } else { join_commas(behind) }
+    let behind: Vec<String> = partition
+        .replicas
+        .iter()
+        .filter(is_behind)
+        .map(replica_text)
+        .collect();
+    if behind.is_empty() {
+        "-".to_owned()
+    } else {
+        join_commas(behind)
+    }
 }

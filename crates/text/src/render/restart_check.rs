@@ -33,20 +33,30 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
         return wrap(&text!("yes, {broker} may be restarted now{}", why), style);
     }
     let mut text = wrap(&format!("NO, do not restart {broker} now:"), style);
-    text.extend(view.reasons.iter().map(|reason| wrap(&text!("  {}", reason_text(reason, broker)), style)));
+    text.extend(
+        view.reasons
+            .iter()
+            .map(|reason| wrap(&text!("  {}", reason_text(reason, broker)), style)),
+    );
     text
 }
 
 /// Says as sentences why the broker must not be restarted now.
 pub fn restart_objections(view: &RestartCheckView) -> Text {
-    let sentences = view.reasons.iter().map(|reason| as_sentence(&reason_text(reason, view.broker)));
+    let sentences = view
+        .reasons
+        .iter()
+        .map(|reason| as_sentence(&reason_text(reason, view.broker)));
     Text::join(sentences, " ")
 }
 
 fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
     match reason {
         RestartObjection::UnknownBroker { known } => {
-            text!("{broker} is not registered with Kafka; the brokers are {}", join_and(known))
+            text!(
+                "{broker} is not registered with Kafka; the brokers are {}",
+                join_and(known)
+            )
         }
         RestartObjection::OldMetadata { age } => {
             let age = age.map_or_else(
@@ -56,7 +66,10 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
             text!("{age}, so Tanist cannot tell: see `{}`", actions::status())
         }
         RestartObjection::MayHang { broker: other } => {
-            text!("{other} lags in the metadata log, so its disk may hang: see `{}`", actions::status())
+            text!(
+                "{other} lags in the metadata log, so its disk may hang: see `{}`",
+                actions::status()
+            )
         }
         RestartObjection::OtherDown { broker: other } => {
             text!(
@@ -64,30 +77,56 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
                 actions::ask_why(&other.to_string())
             )
         }
-        RestartObjection::OpenIncident { broker: other, incident } => {
-            text!("the incident of {other} is still open: see `{}`", actions::why(*incident))
+        RestartObjection::OpenIncident {
+            broker: other,
+            incident,
+        } => {
+            text!(
+                "the incident of {other} is still open: see `{}`",
+                actions::why(*incident)
+            )
         }
         RestartObjection::NoMajority => {
-            text!("Tanist has no majority, so it may not know which brokers work: see `{}`", actions::status())
+            text!(
+                "Tanist has no majority, so it may not know which brokers work: see `{}`",
+                actions::status()
+            )
         }
         RestartObjection::UnknownMinIsr { topics } => {
             let topics = join_commas(topics.iter().map(|topic| escape(topic)));
-            text!("Tanist cannot read min.insync.replicas of {topics}: see `{}`", actions::status())
+            text!(
+                "Tanist cannot read min.insync.replicas of {topics}: see `{}`",
+                actions::status()
+            )
         }
         RestartObjection::Offline { partitions } => {
-            text!("{} would have no leader: {}", count(partitions), named_partitions(partitions))
+            text!(
+                "{} would have no leader: {}",
+                count(partitions),
+                named_partitions(partitions)
+            )
         }
         RestartObjection::UnderMinIsr { partitions } => {
-            text!("{} would refuse acks=all writes: {}", count(partitions), named_partitions(partitions))
+            text!(
+                "{} would refuse acks=all writes: {}",
+                count(partitions),
+                named_partitions(partitions)
+            )
         }
         RestartObjection::NoSpareReplica { partitions } => text!(
-            "{} would stop, because every replica is needed: {}. Add a replica to these topics, or accept the \
-             interruption with --accept-interruption",
+            "{} would stop, because every replica is needed: {}. Add a replica to these topics, \
+             or accept the interruption with --accept-interruption",
             count(partitions),
             named_partitions(partitions)
         ),
-        RestartObjection::NotInSync { broker: other, partitions, lag } => {
-            let lag = lag.filter(|lag| 0 < lag.records).map(|lag| format!(" ({} behind)", lag_text(lag)));
+        RestartObjection::NotInSync {
+            broker: other,
+            partitions,
+            lag,
+        } => {
+            let lag = lag
+                .filter(|lag| 0 < lag.records)
+                .map(|lag| format!(" ({} behind)", lag_text(lag)));
             text!(
                 "{other} is not in sync with {} that {broker} also has: {}{}",
                 count(partitions),
@@ -105,16 +144,29 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
         RestartObjection::ControllerMajority { not_following } => {
             let silent = match not_following.len() {
                 0 => String::new(),
-                _ => format!(": the active controller has lost contact with {}", join_and(not_following)),
+                _ => format!(
+                    ": the active controller has lost contact with {}",
+                    join_and(not_following)
+                ),
             };
             text!("{broker} is also a controller, and the others would have no majority{silent}")
         }
         RestartObjection::PlanRunning { plan } => {
-            text!("Tanist is changing the cluster (details: {})", actions::show_plan(plan))
+            text!(
+                "Tanist is changing the cluster (details: {})",
+                actions::show_plan(plan)
+            )
         }
-        RestartObjection::Copying { change, seconds_left } => {
-            let left =
-                seconds_left.map(|left| format!(", for about {} more", duration_text(Duration::from_secs(left))));
+        RestartObjection::Copying {
+            change,
+            seconds_left,
+        } => {
+            let left = seconds_left.map(|left| {
+                format!(
+                    ", for about {} more",
+                    duration_text(Duration::from_secs(left))
+                )
+            });
             text!(
                 "Tanist copies replicas for {change}{}. To restart a broker before that: {}",
                 left.unwrap_or_default(),
@@ -125,5 +177,11 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
 }
 
 fn count(partitions: &NamedPartitions) -> String {
-    count_text(partitions.values().map(std::collections::BTreeSet::len).sum::<usize>(), "partition")
+    count_text(
+        partitions
+            .values()
+            .map(std::collections::BTreeSet::len)
+            .sum::<usize>(),
+        "partition",
+    )
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tanist_model::ids::BrokerId;
 use tanist_model::review::exam::{ExamResult, ExamScore};
 use tanist_model::review::{
-    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId, Sign,
-    StatementId,
+    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome,
+    ReviewVerdict, RuleId, Sign, StatementId,
 };
 
 use super::Style;
@@ -23,24 +23,44 @@ pub fn review_lines(review: &Review) -> Vec<String> {
         ReviewAnswer::NoReview(why) => return vec![no_review(*why)],
     };
     let verdict = match reply.verdict {
-        ReviewVerdict::Approve if reply.breaks.is_some() => "approves, and finds no broken house rule",
+        ReviewVerdict::Approve if reply.breaks.is_some() => {
+            "approves, and finds no broken house rule"
+        }
         ReviewVerdict::Approve => "approves",
         ReviewVerdict::Veto => "vetoes the plan",
         ReviewVerdict::Escalate => "asks for a person's decision",
     };
-    let reasons = reply.because.iter().filter_map(|id| id.find(&review.brief.statements));
-    let reasons: String = reasons.map(|statement| format!(" \"{}\"", statement.text(name))).collect();
+    let reasons = reply
+        .because
+        .iter()
+        .filter_map(|id| id.find(&review.brief.statements));
+    let reasons: String = reasons
+        .map(|statement| format!(" \"{}\"", statement.text(name)))
+        .collect();
     let broken = review.broken().map(|(id, words)| match id {
-        RuleId::Rule(number) => format!("Language model: the plan breaks house rule {number}: {}", quoted(words)),
-        RuleId::Reason => format!("Language model: the plan works against its reason: {}", quoted(words)),
+        RuleId::Rule(number) => format!(
+            "Language model: the plan breaks house rule {number}: {}",
+            quoted(words)
+        ),
+        RuleId::Reason => format!(
+            "Language model: the plan works against its reason: {}",
+            quoted(words)
+        ),
     });
     let mut lines: Vec<String> = broken.collect();
     if lines.is_empty() {
         lines.push(format!("Language model: {verdict}.{reasons}"));
     }
     if !reply.comment.trim().is_empty() {
-        let tokens = if reply.breaks.is_some() { &[][..] } else { &review.brief.brokers };
-        lines.push(format!("Its comment: \"{}\"", comment(reply, tokens).replace('"', "'")));
+        let tokens = if reply.breaks.is_some() {
+            &[][..]
+        } else {
+            &review.brief.brokers
+        };
+        lines.push(format!(
+            "Its comment: \"{}\"",
+            comment(reply, tokens).replace('"', "'")
+        ));
     }
     lines
 }
@@ -55,7 +75,9 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
         None => "  not asked about".to_owned(),
     };
     let mut lines = vec![format!("{asked} this plan: {changes}")];
-    for (id, statement) in StatementId::first(review.brief.statements.len()).zip(&review.brief.statements) {
+    for (id, statement) in
+        StatementId::first(review.brief.statements.len()).zip(&review.brief.statements)
+    {
         let sign = match statement.sign() {
             Sign::For => "for the plan",
             Sign::Neutral => "neutral",
@@ -64,9 +86,18 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
         lines.push(format!("  {id} ({sign}) {}", statement.text(name)));
     }
     if let Some(check) = &review.brief.rule_check {
-        lines.extend(check.demands().map(|(id, words)| format!("  {id} {}", quoted(words))));
+        lines.extend(
+            check
+                .demands()
+                .map(|(id, words)| format!("  {id} {}", quoted(words))),
+        );
         lines.push(format!("  time {}", weekday_and_time(check.wall_ms)));
-        lines.extend(check.plan.iter().map(|line| format!("  plan {}", quoted(line))));
+        lines.extend(
+            check
+                .plan
+                .iter()
+                .map(|line| format!("  plan {}", quoted(line))),
+        );
     }
     lines
 }
@@ -74,12 +105,16 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
 /// Says what followed from a review. Completes "Review: ".
 pub(super) fn outcome(outcome: ReviewOutcome) -> String {
     match outcome {
-        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => "the plan did not wait for it".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => {
+            "the plan did not wait for it".to_owned()
+        }
         ReviewOutcome::Proceed(ProceedReason::RequestedByPerson) => {
             "none of this step, because changes are reviewed as a whole".to_owned()
         }
         ReviewOutcome::Proceed(ProceedReason::Approved) => "the language model approved".to_owned(),
-        ReviewOutcome::Proceed(ProceedReason::NoReviewer) => "none, because no language model is configured".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::NoReviewer) => {
+            "none, because no language model is configured".to_owned()
+        }
         ReviewOutcome::Proceed(ProceedReason::NoAnswer(why)) => format!("none. {}", no_review(why)),
         ReviewOutcome::Hold(why) => format!("people decide, because {}", hold_reason(why)),
     }
@@ -90,53 +125,115 @@ pub(super) fn hold_reason(why: HoldReason) -> String {
     match why {
         HoldReason::Vetoed => "the language model has vetoed it".to_owned(),
         HoldReason::Escalated => "the language model has asked for a person".to_owned(),
-        HoldReason::BreaksRule => "the language model says that it breaks a house rule or its reason".to_owned(),
+        HoldReason::BreaksRule => {
+            "the language model says that it breaks a house rule or its reason".to_owned()
+        }
         HoldReason::RulesUnchecked(why) => {
-            format!("the house rules could not be checked. {}", no_review(why).trim_end_matches('.'))
+            format!(
+                "the house rules could not be checked. {}",
+                no_review(why).trim_end_matches('.')
+            )
         }
     }
 }
 
-/// Returns the result of the exam: what the model is good enough for, then the score and the time. A plan waits `timeout` for
-/// its review.
+/// Returns the result of the exam: what the model is good enough for, then the score and the time.
+/// A plan waits `timeout` for its review.
 pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Style) -> Text {
     let model = escape(model);
     if let Some(why) = result.ended_early {
-        return wrap(&format!("The language model {model} could not take the exam. {}", no_review(why)), style);
+        return wrap(
+            &format!(
+                "The language model {model} could not take the exam. {}",
+                no_review(why)
+            ),
+            style,
+        );
     }
     let abilities = [
         (result.can_review(), "review failovers"),
         (result.can_check_rules(), "check house rules"),
         (result.calls_tools, "chat"),
     ];
-    let those =
-        |is_able| abilities.iter().filter(move |(can, _)| *can == is_able).map(|(_, what)| format!("to {what}"));
-    let verdict = match (join_and(those(true)), those(false).collect::<Vec<_>>().join(" or ")) {
+    let those = |is_able| {
+        abilities
+            .iter()
+            .filter(move |(can, _)| *can == is_able)
+            .map(|(_, what)| format!("to {what}"))
+    };
+    let verdict = match (
+        join_and(those(true)),
+        those(false).collect::<Vec<_>>().join(" or "),
+    ) {
         (can, cannot) if cannot.is_empty() => format!("is good enough {can}"),
         (can, cannot) if can.is_empty() => format!("is not good enough {cannot}"),
         (can, cannot) => format!("is good enough {can}, but not {cannot}"),
     };
     let score = |score: ExamScore| {
-        let ExamScore { bad_plans, caught, good_plans, approved } = score;
-        text!("caught {caught} of {bad_plans} bad plans, and approved {approved} of {good_plans} good ones")
+        let ExamScore {
+            bad_plans,
+            caught,
+            good_plans,
+            approved,
+        } = score;
+        text!(
+            "caught {caught} of {bad_plans} bad plans, and approved {approved} of {good_plans} \
+             good ones"
+        )
     };
     let slowest = Duration::from_millis(result.slowest_review_ms.into());
     let total = precise_duration_text(Duration::from_millis(result.total_ms));
     let mut rows = vec![
         ("reviews", score(result.reviews)),
         ("rules", score(result.rules)),
-        ("chat", if result.calls_tools { "called a tool".into() } else { "called no tool".into() }),
-        ("time", text!("{total} in total; the slowest review took {}", precise_duration_text(slowest))),
+        (
+            "chat",
+            if result.calls_tools {
+                "called a tool".into()
+            } else {
+                "called no tool".into()
+            },
+        ),
+        (
+            "time",
+            text!(
+                "{total} in total; the slowest review took {}",
+                precise_duration_text(slowest)
+            ),
+        ),
     ];
     let advice = [
-        (0 < result.reviews.not_approved(), "It can hold back good failbacks and changes.".to_owned()),
-        (0 < result.reviews.missed(), "Its approval of a plan means little.".to_owned()),
-        (!result.can_review(), "Use a larger model, or none.".to_owned()),
-        (!result.can_check_rules(), "Do not set llm.rules with this model.".to_owned()),
+        (
+            0 < result.reviews.not_approved(),
+            "It can hold back good failbacks and changes.".to_owned(),
+        ),
+        (
+            0 < result.reviews.missed(),
+            "Its approval of a plan means little.".to_owned(),
+        ),
+        (
+            !result.can_review(),
+            "Use a larger model, or none.".to_owned(),
+        ),
+        (
+            !result.can_check_rules(),
+            "Do not set llm.rules with this model.".to_owned(),
+        ),
         (!result.calls_tools, "Leave llm.chat off.".to_owned()),
-        (timeout < slowest, format!("Plans wait only {} for a review: raise llm.timeout.", duration_text(timeout))),
+        (
+            timeout < slowest,
+            format!(
+                "Plans wait only {} for a review: raise llm.timeout.",
+                duration_text(timeout)
+            ),
+        ),
     ];
-    rows.extend(advice.into_iter().filter(|(applies, _)| *applies).map(|(_, line)| ("advice", line.into())));
+    rows.extend(
+        advice
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, line)| ("advice", line.into())),
+    );
     wrap(&format!("The language model {model} {verdict}."), style) + &labelled(rows, style)
 }
 
@@ -146,17 +243,27 @@ pub fn no_review(why: NoReview) -> String {
         NoReview::Off => "No language model is configured.".to_owned(),
         NoReview::Busy => "The language model was busy with another question.".to_owned(),
         NoReview::Deadline => "The language model did not answer in time.".to_owned(),
-        NoReview::Unreachable => "The language model's server cannot be reached: check llm.url.".to_owned(),
+        NoReview::Unreachable => {
+            "The language model's server cannot be reached: check llm.url.".to_owned()
+        }
         NoReview::Redirected { status } => {
-            format!("The language model's server redirected the request (HTTP {status}): correct llm.url.")
+            format!(
+                "The language model's server redirected the request (HTTP {status}): correct \
+                 llm.url."
+            )
         }
         NoReview::Refused { status } => {
             format!(
-                "The language model's server refused the request (HTTP {status}): check llm.model and llm.key_file."
+                "The language model's server refused the request (HTTP {status}): check \
+                 llm.model and llm.key_file."
             )
         }
-        NoReview::RateLimited => "The language model's server has had too many requests.".to_owned(),
-        NoReview::ServerFailed { status } => format!("The language model's server failed (HTTP {status})."),
+        NoReview::RateLimited => {
+            "The language model's server has had too many requests.".to_owned()
+        }
+        NoReview::ServerFailed { status } => {
+            format!("The language model's server failed (HTTP {status}).")
+        }
         NoReview::TooLarge => "The language model's answer was too long.".to_owned(),
         NoReview::InvalidResponse => {
             "The server at llm.url did not return a chat completion: check the address.".to_owned()
@@ -164,12 +271,20 @@ pub fn no_review(why: NoReview) -> String {
         NoReview::Empty => "The language model's answer was empty.".to_owned(),
         NoReview::Declined => "The language model refused to answer.".to_owned(),
         NoReview::Truncated => {
-            "The language model's answer was cut off: raise llm.answer_tokens_max if this happens often.".to_owned()
+            "The language model's answer was cut off: raise llm.answer_tokens_max if this \
+             happens often."
+                .to_owned()
         }
-        NoReview::Malformed => "The language model did not answer in the required format.".to_owned(),
-        NoReview::UnknownRule => "The language model named a house rule that does not exist.".to_owned(),
+        NoReview::Malformed => {
+            "The language model did not answer in the required format.".to_owned()
+        }
+        NoReview::UnknownRule => {
+            "The language model named a house rule that does not exist.".to_owned()
+        }
         NoReview::Unsupported => {
-            "The language model's answer does not count, because its reasons do not support its verdict.".to_owned()
+            "The language model's answer does not count, because its reasons do not support its \
+             verdict."
+                .to_owned()
         }
     }
 }
@@ -203,16 +318,35 @@ mod tests {
     fn review(answer: ReviewAnswer) -> Review {
         let (failed, leader) = (BrokerId(1), BrokerId(3));
         let brief = ReviewBrief {
-            changes: vec![PlannedChange::ReplaceLeader { from: failed, to: vec![leader] }],
+            changes: vec![PlannedChange::ReplaceLeader {
+                from: failed,
+                to: vec![leader],
+            }],
             statements: vec![
-                Statement::Unreachable { broker: failed, nodes: 3, voters: 3 },
-                Statement::InSync { brokers: vec![leader], records_behind_max: 0 },
-                Statement::SameRack { brokers: vec![leader], failed },
+                Statement::Unreachable {
+                    broker: failed,
+                    nodes: 3,
+                    voters: 3,
+                },
+                Statement::InSync {
+                    brokers: vec![leader],
+                    records_behind_max: 0,
+                },
+                Statement::SameRack {
+                    brokers: vec![leader],
+                    failed,
+                },
             ],
             brokers: vec![failed, leader],
             rule_check: None,
         };
-        Review { brief, prompt: Digest([0; 32]), model: Some("small".to_owned()), answer, latency_ms: 2_300 }
+        Review {
+            brief,
+            prompt: Digest([0; 32]),
+            model: Some("small".to_owned()),
+            answer,
+            latency_ms: 2_300,
+        }
     }
 
     fn check(answer: ReviewAnswer, expected: Expect) {
@@ -221,7 +355,12 @@ mod tests {
 
     fn reply(because: &[&str], verdict: ReviewVerdict, comment: &str) -> ReviewAnswer {
         let because = because.iter().map(|id| id.parse().unwrap()).collect();
-        ReviewAnswer::Valid(ModelReply { because, verdict, comment: comment.to_owned(), breaks: None })
+        ReviewAnswer::Valid(ModelReply {
+            because,
+            verdict,
+            comment: comment.to_owned(),
+            breaks: None,
+        })
     }
 
     #[test]
@@ -242,17 +381,32 @@ mod tests {
 
     #[test]
     fn missing_review_is_one_sentence_with_the_reason() {
-        check(ReviewAnswer::NoReview(NoReview::Deadline), expect!["The language model did not answer in time."]);
+        check(
+            ReviewAnswer::NoReview(NoReview::Deadline),
+            expect!["The language model did not answer in time."],
+        );
         check(
             ReviewAnswer::NoReview(NoReview::Refused { status: 401 }),
-            expect!["The language model's server refused the request (HTTP 401): check llm.model and llm.key_file."],
+            expect![
+                "The language model's server refused the request (HTTP 401): check llm.model and llm.key_file."
+            ],
         );
     }
 
     #[test]
     fn exam_says_what_the_model_is_good_enough_for() {
-        let reviews = ExamScore { bad_plans: 2, caught: 2, good_plans: 2, approved: 2 };
-        let rules = ExamScore { bad_plans: 6, caught: 2, good_plans: 6, approved: 5 };
+        let reviews = ExamScore {
+            bad_plans: 2,
+            caught: 2,
+            good_plans: 2,
+            approved: 2,
+        };
+        let rules = ExamScore {
+            bad_plans: 6,
+            caught: 2,
+            good_plans: 6,
+            approved: 5,
+        };
         let result = ExamResult {
             reviews,
             rules,
@@ -261,9 +415,13 @@ mod tests {
             slowest_review_ms: 14_000,
             ended_early: None,
         };
-        let ended = ExamResult { ended_early: Some(NoReview::Unreachable), ..result.clone() };
-        let texts = [result, ended]
-            .map(|result| exam_text("small", &result, Duration::from_secs(10), Style::plain(120)).plain());
+        let ended = ExamResult {
+            ended_early: Some(NoReview::Unreachable),
+            ..result.clone()
+        };
+        let texts = [result, ended].map(|result| {
+            exam_text("small", &result, Duration::from_secs(10), Style::plain(120)).plain()
+        });
         expect![[r#"
             The language model small is good enough to review failovers, but not to check house rules or to chat.
               reviews caught 2 of 2 bad plans, and approved 2 of 2 good ones
@@ -285,6 +443,12 @@ mod tests {
               S1 (for the plan) 3 of 3 nodes cannot reach b1.
               S2 (for the plan) b3 is in sync and 0 records behind.
               S3 (against the plan) b3 is in the same rack as b1."#]]
-        .assert_eq(&lines.iter().map(|line| line.trim_start()).collect::<Vec<_>>().join("\n"));
+        .assert_eq(
+            &lines
+                .iter()
+                .map(|line| line.trim_start())
+                .collect::<Vec<_>>()
+                .join("\n"),
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `tanist risks`: what would hurt next, each with what to do about it, and what stops if a broker or a rack fails.
+//! `tanist risks`: what would hurt next, each with what to do about it, and what stops if a broker
+//! or a rack fails.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use tanist_model::operator::risk::{
 
 use super::Style;
 use super::formatting::{
-    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, texts, utc_seconds, wrap,
+    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, texts,
+    utc_seconds, wrap,
 };
 use super::impact::impact_lines;
 use super::probe_errors::probe_error_lines;
@@ -22,7 +24,8 @@ use crate::{Text, actions, text};
 
 /// A sentence names at most this many topics.
 const TOPICS_MAX: usize = 4;
-/// A topic with three replicas accepts writes while one of them is down, and keeps two copies of each record.
+/// A topic with three replicas accepts writes while one of them is down, and keeps two copies of
+/// each record.
 const SAFE_REPLICAS: u32 = 3;
 /// Metadata is read every few seconds.
 const OLD_METADATA: Duration = Duration::from_secs(60);
@@ -32,7 +35,8 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
     text += &match view.risks.len() {
         // What has stopped is worse than every risk.
         0 if !view.impacts.is_empty() => String::new(),
-        0 => "No risks found: any one broker can fail, and all topics still accept writes.\n".to_owned(),
+        0 => "No risks found: any one broker can fail, and all topics still accept writes.\n"
+            .to_owned(),
         1 => "1 risk\n".to_owned(),
         several => format!("{several} risks, the worst first\n"),
     };
@@ -47,13 +51,23 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
     for (number, risk) in (1..).zip(&view.risks) {
         let problem = wrap(&format!("    {}", problem(risk)), style);
         let remedy = wrap(&text!("    {}", remedy_with(risk, view.brokers)), style);
-        let numbered = problem.map_start(|start| format!("{:<4}{}", format!("{number}."), start.trim_start()));
+        let numbered =
+            problem.map_start(|start| format!("{:<4}{}", format!("{number}."), start.trim_start()));
         text += &text!("\n{}{}", numbered, remedy);
     }
     if !view.failures.is_empty() {
-        text.push(&text!("\nWhat stops if one broker or rack fails now\n{}", failures(view, style)));
+        text.push(&text!(
+            "\nWhat stops if one broker or rack fails now\n{}",
+            failures(view, style)
+        ));
     }
-    text + &sections([("This node cannot check", texts(probe_error_lines(&view.unavailable_probes, None)))], style)
+    text + &sections(
+        [(
+            "This node cannot check",
+            texts(probe_error_lines(&view.unavailable_probes, None)),
+        )],
+        style,
+    )
 }
 
 /// Returns a risk and its remedy as full sentences.
@@ -69,8 +83,8 @@ pub fn listed_risk_text(risk: &Risk, view: &RisksView) -> Text {
 fn problem(risk: &Risk) -> String {
     match risk {
         Risk::NoOffsetsTopic(NoOffsetsTopic { replicas, brokers }) => format!(
-            "No consumer group can start, because Kafka cannot create __consumer_offsets: {} is {replicas}, but the cluster \
-             has only {}.",
+            "No consumer group can start, because Kafka cannot create __consumer_offsets: {} is \
+             {replicas}, but the cluster has only {}.",
             NoOffsetsTopic::SETTING,
             count_text(*brokers, "broker")
         ),
@@ -83,24 +97,44 @@ fn problem(risk: &Risk) -> String {
             format!("{now}. If one more fails, Kafka can neither elect leaders nor change topics.")
         }
         Risk::LogDirOffline { broker, path } => {
-            format!("The log directory {} of {broker} is offline after an I/O error.", escape(path))
+            format!(
+                "The log directory {} of {broker} is offline after an I/O error.",
+                escape(path)
+            )
         }
-        Risk::VolumeFull { broker, path, used_percent, free_bytes } => format!(
-            "The disk of {broker} is {used_percent} % full: {} has {} left. Kafka stops using a disk that is full.",
+        Risk::VolumeFull {
+            broker,
+            path,
+            used_percent,
+            free_bytes,
+        } => format!(
+            "The disk of {broker} is {used_percent} % full: {} has {} left. Kafka stops using a \
+             disk that is full.",
             escape(path),
             bytes_text(*free_bytes)
         ),
-        Risk::VolumeFills { broker, within, free_bytes, .. } => format!(
+        Risk::VolumeFills {
+            broker,
+            within,
+            free_bytes,
+            ..
+        } => format!(
             "At the present traffic, the disk of {broker} is full in {}: it has {} left.",
             duration_text(*within),
             bytes_text(*free_bytes)
         ),
-        Risk::CertificateExpires { certificate, expires_wall_ms } => format!(
+        Risk::CertificateExpires {
+            certificate,
+            expires_wall_ms,
+        } => format!(
             "The certificate of {} expires at {} UTC. Connections that need it then fail.",
             escape(certificate),
             utc_seconds(*expires_wall_ms)
         ),
-        Risk::AtMinIsr { topics, out_of_sync } => format!(
+        Risk::AtMinIsr {
+            topics,
+            out_of_sync,
+        } => format!(
             "{} {} out of sync. If one more broker fails, {} {} writes with acks=all.",
             join_and(out_of_sync),
             if out_of_sync.len() == 1 { "is" } else { "are" },
@@ -113,28 +147,35 @@ fn problem(risk: &Risk) -> String {
             have(topics)
         ),
         Risk::OneReplica { topics } => format!(
-            "{} {} only one replica. If its broker fails, clients can neither write nor read. If its disk fails, the \
-             records are lost.",
+            "{} {} only one replica. If its broker fails, clients can neither write nor read. If \
+             its disk fails, the records are lost.",
             partitions(topics),
             have(topics)
         ),
         Risk::NoSpareReplica { topics, .. } => format!(
-            "{} {} writes with acks=all whenever one of their brokers fails or restarts, because min.insync.replicas \
-             equals the number of replicas.",
+            "{} {} writes with acks=all whenever one of their brokers fails or restarts, because \
+             min.insync.replicas equals the number of replicas.",
             partitions(topics),
             refuse(topics)
         ),
         Risk::OneRack { rack, topics } => {
             let (partitions, have) = (partitions(topics), have(topics));
-            format!("{partitions} {have} all replicas in rack {}. If it fails, they have no leader.", escape(&rack.0))
+            format!(
+                "{partitions} {have} all replicas in rack {}. If it fails, they have no leader.",
+                escape(&rack.0)
+            )
         }
         Risk::UnevenRacks { rack, topics } => format!(
-            "{} {} writes with acks=all if rack {} fails, because most of their replicas are there.",
+            "{} {} writes with acks=all if rack {} fails, because most of their replicas are \
+             there.",
             partitions(topics),
             refuse(topics),
             escape(&rack.0)
         ),
-        Risk::StalledReassignment { stalled_for, topics } => {
+        Risk::StalledReassignment {
+            stalled_for,
+            topics,
+        } => {
             format!(
                 "The reassignment of {} has copied nothing for {}.",
                 partitions(topics),
@@ -142,31 +183,48 @@ fn problem(risk: &Risk) -> String {
             )
         }
         Risk::ThrottleLeftBehind { topics } => format!(
-            "Replication is still throttled for {}, but no reassignment is in progress. A broker that restarts may take \
-             very long to catch up.",
+            "Replication is still throttled for {}, but no reassignment is in progress. A broker \
+             that restarts may take very long to catch up.",
             names(topics)
         ),
-        Risk::FewReplicas { replicas_min, topics } => {
+        Risk::FewReplicas {
+            replicas_min,
+            topics,
+        } => {
             let (partitions, have) = (partitions(topics), have(topics));
-            format!("{partitions} {have} fewer than {replicas_min} replicas (setting risks.replicas_min).")
+            format!(
+                "{partitions} {have} fewer than {replicas_min} replicas (setting \
+                 risks.replicas_min)."
+            )
         }
-        Risk::UnevenLeaders { broker, leaders, average, .. } => {
+        Risk::UnevenLeaders {
+            broker,
+            leaders,
+            average,
+            ..
+        } => {
             format!("{broker} leads {leaders} partitions, while the average is {average}.")
         }
     }
 }
 
-/// Returns what to do about a risk in a cluster of this size. A command that needs more brokers would be refused.
+/// Returns what to do about a risk in a cluster of this size. A command that needs more brokers
+/// would be refused.
 fn remedy_with(risk: &Risk, brokers: usize) -> Text {
     let replicas = match risk {
         Risk::InternalTopicOneReplica { .. } | Risk::OneReplica { .. } => Some(SAFE_REPLICAS),
         Risk::FewReplicas { replicas_min, .. } => Some(*replicas_min),
-        Risk::NoSpareReplica { replicas_needed, .. } => replicas_needed.values().copied().max(),
+        Risk::NoSpareReplica {
+            replicas_needed, ..
+        } => replicas_needed.values().copied().max(),
         _ => None,
     };
     match replicas.filter(|replicas| brokers < *replicas as usize) {
         Some(replicas) => {
-            text!("Add brokers first: {replicas} replicas need {replicas} brokers, and the cluster has only {brokers}.")
+            text!(
+                "Add brokers first: {replicas} replicas need {replicas} brokers, and the cluster \
+                 has only {brokers}."
+            )
         }
         None => remedy(risk),
     }
@@ -176,65 +234,120 @@ fn remedy_with(risk: &Risk, brokers: usize) -> Text {
 fn remedy(risk: &Risk) -> Text {
     match risk {
         Risk::NoOffsetsTopic(NoOffsetsTopic { brokers, .. }) => {
-            text!("Add brokers, or set it to {brokers} in the settings of the brokers and restart them.")
+            text!(
+                "Add brokers, or set it to {brokers} in the settings of the brokers and restart \
+                 them."
+            )
         }
-        Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.".into(),
+        Risk::ControllerMajority { silent, .. } if silent.is_empty() => {
+            "Run three controllers.".into()
+        }
         Risk::ControllerMajority { silent, .. } => text!("Start or restart {}.", join_and(silent)),
         Risk::LogDirOffline { broker, .. } => text!("Repair the disk, then restart {broker}."),
-        Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), within, .. } => {
+        Risk::VolumeFills {
+            fastest: Some((topic, bytes_per_s)),
+            within,
+            ..
+        } => {
             // What arrives in half of the time that is left fits in any case.
             let value = Some(format!("{}m", (within.as_secs() / 120).max(1)));
             let limit = topic.parse().ok().map(|topic: TopicName| {
                 let internal = topic.looks_internal();
-                actions::preview(ChangeRequest::Setting { topic, name: "retention.ms".to_owned(), value, internal })
+                actions::preview(ChangeRequest::Setting {
+                    topic,
+                    name: "retention.ms".to_owned(),
+                    value,
+                    internal,
+                })
             });
             text!(
-                "{} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: {}",
+                "{} grows fastest there, by {}/s. Limit it, or add disk space. To see what a \
+                 limit frees: {}",
                 escape(topic),
                 bytes_text(*bytes_per_s),
                 limit.unwrap_or_default()
             )
         }
         Risk::VolumeFull { .. } | Risk::VolumeFills { .. } => {
-            "Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk.".into()
+            "Shorten the retention of large topics, move replicas to other brokers, or enlarge \
+             the disk."
+                .into()
         }
         Risk::CertificateExpires { .. } => "Renew it now.".into(),
         Risk::AtMinIsr { .. } => {
-            text!("Do not restart any other broker. Details: {}", actions::partitions(Some(PartitionProblem::AtMinIsr)))
+            text!(
+                "Do not restart any other broker. Details: {}",
+                actions::partitions(Some(PartitionProblem::AtMinIsr))
+            )
         }
         Risk::InternalTopicOneReplica { topics } | Risk::OneReplica { topics } => {
             add_replicas(topics, |_| SAFE_REPLICAS)
         }
-        Risk::FewReplicas { replicas_min, topics } => add_replicas(topics, |_| *replicas_min),
-        Risk::NoSpareReplica { topics, replicas_needed } => {
-            let add = add_replicas(topics, |name| replicas_needed.get(name).copied().unwrap_or(SAFE_REPLICAS));
-            text!("A lower min.insync.replicas would help, but makes it more likely that records are lost. {}", add)
+        Risk::FewReplicas {
+            replicas_min,
+            topics,
+        } => add_replicas(topics, |_| *replicas_min),
+        Risk::NoSpareReplica {
+            topics,
+            replicas_needed,
+        } => {
+            let add = add_replicas(topics, |name| {
+                replicas_needed.get(name).copied().unwrap_or(SAFE_REPLICAS)
+            });
+            text!(
+                "A lower min.insync.replicas would help, but makes it more likely that records \
+                 are lost. {}",
+                add
+            )
         }
-        Risk::OneRack { .. } => text!("Tanist can move one replica of each to another rack: {}", actions::advise()),
-        Risk::UnevenRacks { .. } => text!("Tanist can spread the replicas over three racks: {}", actions::advise()),
+        Risk::OneRack { .. } => text!(
+            "Tanist can move one replica of each to another rack: {}",
+            actions::advise()
+        ),
+        Risk::UnevenRacks { .. } => text!(
+            "Tanist can spread the replicas over three racks: {}",
+            actions::advise()
+        ),
         Risk::StalledReassignment { .. } => {
             text!(
-                "Check that the new brokers run and that the throttle is not too low, or choose other brokers: {}",
+                "Check that the new brokers run and that the throttle is not too low, or choose \
+                 other brokers: {}",
                 actions::reassign_by_hand()
             )
         }
         Risk::ThrottleLeftBehind { topics } => {
             let command = actions::command(format!(
-                "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name {} \
-                 --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas",
+                "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
+                 --entity-name {} --delete-config \
+                 leader.replication.throttled.replicas,follower.replication.throttled.replicas",
                 topics.first().map(|name| escape(name)).unwrap_or_default()
             ));
-            text!("Remove the throttle{}: {}", if topics.len() == 1 { "" } else { " of each topic like this" }, command)
+            text!(
+                "Remove the throttle{}: {}",
+                if topics.len() == 1 {
+                    ""
+                } else {
+                    " of each topic like this"
+                },
+                command
+            )
         }
-        Risk::UnevenLeaders { remedy: LeaderRemedy::ElectPreferredLeaders, .. } => {
+        Risk::UnevenLeaders {
+            remedy: LeaderRemedy::ElectPreferredLeaders,
+            ..
+        } => {
             text!(
                 "Kafka corrects this within 5 minutes. If not: {}",
                 actions::command(
-                    "kafka-leader-election.sh --bootstrap-server KAFKA:9092 --election-type preferred --all-topic-partitions"
+                    "kafka-leader-election.sh --bootstrap-server KAFKA:9092 --election-type \
+                     preferred --all-topic-partitions"
                 )
             )
         }
-        Risk::UnevenLeaders { remedy: LeaderRemedy::ReassignReplicas, .. } => {
+        Risk::UnevenLeaders {
+            remedy: LeaderRemedy::ReassignReplicas,
+            ..
+        } => {
             text!("Spread the leaders: {}", actions::balance_leaders())
         }
     }
@@ -245,10 +358,21 @@ fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> Text {
     let command = |(name, _): (&String, &u32)| {
         let topic: TopicName = name.parse().ok()?;
         let (count, internal) = (u16::try_from(count(name)).ok()?, topic.looks_internal());
-        Some(actions::change(&ChangeRequest::Replicas { topic, count, internal }))
+        Some(actions::change(&ChangeRequest::Replicas {
+            topic,
+            count,
+            internal,
+        }))
     };
-    let first = if TOPICS_MAX < topics.len() { ", first to the largest topics" } else { "" };
-    text!("Add replicas{first}: {}", Text::join(largest_topics(topics).into_iter().filter_map(command), "; "))
+    let first = if TOPICS_MAX < topics.len() {
+        ", first to the largest topics"
+    } else {
+        ""
+    };
+    text!(
+        "Add replicas{first}: {}",
+        Text::join(largest_topics(topics).into_iter().filter_map(command), "; ")
+    )
 }
 
 /// Returns the few topics with the most partitions.
@@ -268,7 +392,11 @@ pub(super) fn have(topics: &TopicCounts) -> &'static str {
 }
 
 pub(super) fn refuse(topics: &TopicCounts) -> &'static str {
-    if total(topics) == 1 { "refuses" } else { "refuse" }
+    if total(topics) == 1 {
+        "refuses"
+    } else {
+        "refuse"
+    }
 }
 
 /// Returns "12 partitions of orders", or "17 partitions of 2 topics (orders 12, payments 5)".
@@ -277,7 +405,11 @@ pub(super) fn partitions(topics: &TopicCounts) -> String {
     if let (1, Some(only)) = (topics.len(), topics.keys().next()) {
         return format!("{partitions} of {}", escape(only));
     }
-    let named = join_commas(largest_topics(topics).iter().map(|(name, count)| format!("{} {count}", escape(name))));
+    let named = join_commas(
+        largest_topics(topics)
+            .iter()
+            .map(|(name, count)| format!("{} {count}", escape(name))),
+    );
     let rest = match topics.len().saturating_sub(TOPICS_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
@@ -289,14 +421,26 @@ fn names(topics: &BTreeSet<String>) -> String {
     let named = topics.iter().take(TOPICS_MAX).map(|name| escape(name));
     match topics.len().saturating_sub(TOPICS_MAX) {
         0 => join_and(named),
-        more => format!("{} and {}", join_commas(named), count_text(more, "more topic")),
+        more => format!(
+            "{} and {}",
+            join_commas(named),
+            count_text(more, "more topic")
+        ),
     }
 }
 
 fn failures(view: &RisksView, style: Style) -> Text {
-    let mut table = table(style, &["fails", "without leader", "refuse acks=all", "topics"]);
+    let mut table = table(
+        style,
+        &["fails", "without leader", "refuse acks=all", "topics"],
+    );
     for failure in &view.failures {
-        let affected = failure.offline.keys().chain(failure.under_min_isr.keys()).cloned().collect();
+        let affected = failure
+            .offline
+            .keys()
+            .chain(failure.under_min_isr.keys())
+            .cloned()
+            .collect();
         table.add_row([
             targets_text(&failure.failed),
             total(&failure.offline).to_string(),
@@ -308,16 +452,39 @@ fn failures(view: &RisksView, style: Style) -> Text {
         0 => String::new(),
         more => format!("and {more} more with fewer partitions\n"),
     };
-    let worst = view.failures.first().map(|worst| WhatIf { failed: worst.failed.clone(), ..WhatIf::default() });
-    text!("{}{more}Details: {}\n", table_text(&table), actions::what_if(worst.unwrap_or_default()))
+    let worst = view.failures.first().map(|worst| WhatIf {
+        failed: worst.failed.clone(),
+        ..WhatIf::default()
+    });
+    text!(
+        "{}{more}Details: {}\n",
+        table_text(&table),
+        actions::what_if(worst.unwrap_or_default())
+    )
 }
 
-/// Says what stops: "3 partitions of orders have no leader, and 1 partition of clicks refuses writes with acks=all".
-pub(super) fn stopped_text(FailureForecast { offline, under_min_isr, .. }: &FailureForecast) -> Option<String> {
-    let leaderless = (!offline.is_empty()).then(|| format!("{} {} no leader", partitions(offline), have(offline)));
-    let refusing = (!under_min_isr.is_empty())
-        .then(|| format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
-    leaderless.into_iter().chain(refusing).reduce(|leaderless, refusing| format!("{leaderless}, and {refusing}"))
+/// Says what stops: "3 partitions of orders have no leader, and 1 partition of clicks refuses
+/// writes with acks=all".
+pub(super) fn stopped_text(
+    FailureForecast {
+        offline,
+        under_min_isr,
+        ..
+    }: &FailureForecast,
+) -> Option<String> {
+    let leaderless = (!offline.is_empty())
+        .then(|| format!("{} {} no leader", partitions(offline), have(offline)));
+    let refusing = (!under_min_isr.is_empty()).then(|| {
+        format!(
+            "{} {} writes with acks=all",
+            partitions(under_min_isr),
+            refuse(under_min_isr)
+        )
+    });
+    leaderless
+        .into_iter()
+        .chain(refusing)
+        .reduce(|leaderless, refusing| format!("{leaderless}, and {refusing}"))
 }
 
 /// Names brokers and racks: "b1 and rack a".

@@ -12,27 +12,34 @@ use tanist_model::change::ChangeStep;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::plan::{Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition};
+use tanist_model::plan::{
+    Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition,
+};
 use tanist_model::record::{
-    Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus, UnfitToLead,
-    Withdrawal,
+    Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus,
+    UnfitToLead, Withdrawal,
 };
 use tanist_model::ruling::{GuardRuling, Objection};
 
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas, join_sentences,
+    TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas,
+    join_sentences,
 };
 use super::probe_errors::probe_error_name;
 use crate::{Text, actions, text};
 
-/// In mode `auto`, Tanist would also act without asking, which a person who only wants a change does not expect.
+/// In mode `auto`, Tanist would also act without asking, which a person who only wants a change
+/// does not expect.
 pub fn observe_only() -> Text {
-    text!("Tanist only observes. To let it carry out what you approve: {}", actions::set("act.mode", Some("approve")))
+    text!(
+        "Tanist only observes. To let it carry out what you approve: {}",
+        actions::set("act.mode", Some("approve"))
+    )
 }
 
-pub(super) const SINGLE_NODE: &str =
-    "A single node only observes. To act, Tanist needs three nodes, because two must see a failure (docs/install.md).";
+pub(super) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three nodes, because two must see a \
+                                      failure (docs/install.md).";
 
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
@@ -53,7 +60,9 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
         FindingKind::ClientWritesStopped => format!("clients had stopped writing to {broker}"),
         FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
-        FindingKind::UnregisteredButRunning => format!("{broker} ran but was not registered with Kafka"),
+        FindingKind::UnregisteredButRunning => {
+            format!("{broker} ran but was not registered with Kafka")
+        }
         FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
         FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
     }
@@ -66,25 +75,40 @@ pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String>
             format!("Check the storage of {broker}, and restart it")
         }
         FindingKind::FollowersCutOff => {
-            format!("Check the network from the other brokers to {broker}, and the address that it advertises to them")
+            format!(
+                "Check the network from the other brokers to {broker}, and the address that it \
+                 advertises to them"
+            )
         }
-        FindingKind::SlowFollower => format!("Check the disks of {broker}, and its network to the other brokers"),
+        FindingKind::SlowFollower => {
+            format!("Check the disks of {broker}, and its network to the other brokers")
+        }
         FindingKind::ClientWritesStopped => {
-            format!("Check whether clients can reach {broker} at the address that it advertises, or have just stopped")
+            format!(
+                "Check whether clients can reach {broker} at the address that it advertises, or \
+                 have just stopped"
+            )
         }
         _ => return None,
     })
 }
 
-/// Says how to bring brokers back: "Start b1 and restart b2". A process that hangs must end before it can start.
+/// Says how to bring brokers back: "Start b1 and restart b2". A process that hangs must end before
+/// it can start.
 pub(super) fn start_or_restart(down: &BTreeSet<BrokerId>, hung: &BTreeSet<BrokerId>) -> String {
     let steps = [("start", down - hung), ("restart", down & hung)].into_iter();
     let steps = steps.filter(|(_, brokers)| !brokers.is_empty());
-    capitalized(&join_and(steps.map(|(verb, brokers)| format!("{verb} {}", join_and(brokers)))))
+    capitalized(&join_and(
+        steps.map(|(verb, brokers)| format!("{verb} {}", join_and(brokers))),
+    ))
 }
 
-/// Returns a sentence for each objection. Those about a broker that is not in sync become one, however many partitions it has.
-pub(super) fn objections<'a>(all: impl IntoIterator<Item = &'a Objection>, names: &TopicNames) -> Vec<String> {
+/// Returns a sentence for each objection. Those about a broker that is not in sync become one,
+/// however many partitions it has.
+pub(super) fn objections<'a>(
+    all: impl IntoIterator<Item = &'a Objection>,
+    names: &TopicNames,
+) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut not_in_sync: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
     for one in all {
@@ -96,7 +120,10 @@ pub(super) fn objections<'a>(all: impl IntoIterator<Item = &'a Objection>, names
         }
     }
     for (target, partitions) in not_in_sync {
-        sentences.push(not_in_sync_text(target, &names.partitions(&partitions.into_iter().collect())));
+        sentences.push(not_in_sync_text(
+            target,
+            &names.partitions(&partitions.into_iter().collect()),
+        ));
     }
     sentences
 }
@@ -111,14 +138,25 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
             format!("no Tanist node confirms the failure, and {needed} must")
         }
         Objection::NoMajority { votes, needed } => {
-            format!("only {votes} of the {needed} Tanist nodes that are needed can confirm the failure")
+            format!(
+                "only {votes} of the {needed} Tanist nodes that are needed can confirm the failure"
+            )
         }
-        Objection::ControllerUnreachable => "Tanist's leader cannot reach Kafka's active controller".to_owned(),
+        Objection::ControllerUnreachable => {
+            "Tanist's leader cannot reach Kafka's active controller".to_owned()
+        }
         Objection::StaleSnapshot { age, limit } => {
-            format!("the cluster metadata is {} old, and the limit is {}", duration_text(*age), duration_text(*limit))
+            format!(
+                "the cluster metadata is {} old, and the limit is {}",
+                duration_text(*age),
+                duration_text(*limit)
+            )
         }
         Objection::SingleMetadataSource(broker) => {
-            format!("only {broker} has supplied the cluster metadata, and a second broker must confirm it")
+            format!(
+                "only {broker} has supplied the cluster metadata, and a second broker must \
+                 confirm it"
+            )
         }
         Objection::ReassignmentInProgress(set) => {
             format!("a reassignment of {} is in progress", names.partitions(set))
@@ -128,8 +166,14 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         Objection::Suspected(broker) => {
             format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
         }
-        Objection::ClientTrafficUnknown => "it is not known yet whether clients still write to the broker".to_owned(),
-        Objection::BlastRadius { unreachable, limit, racks } => {
+        Objection::ClientTrafficUnknown => {
+            "it is not known yet whether clients still write to the broker".to_owned()
+        }
+        Objection::BlastRadius {
+            unreachable,
+            limit,
+            racks,
+        } => {
             let what = count_text(*unreachable, "broker");
             let why = if *limit < *unreachable {
                 format!("and the limit is {limit}")
@@ -140,24 +184,47 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
             format!("{what} are unreachable at once, {why}: check the network first")
         }
         Objection::ClientTraffic { active_partitions } => {
-            format!("clients still write to {} of this broker", count_text(*active_partitions, "partition"))
+            format!(
+                "clients still write to {} of this broker",
+                count_text(*active_partitions, "partition")
+            )
         }
-        Objection::TargetNotInSync { partition, target } => not_in_sync_text(*target, &names.partition(partition)),
+        Objection::TargetNotInSync { partition, target } => {
+            not_in_sync_text(*target, &names.partition(partition))
+        }
         Objection::NotAPermutation { partition } => {
-            format!("the plan would replace replicas of {}, not only reorder them", names.partition(partition))
+            format!(
+                "the plan would replace replicas of {}, not only reorder them",
+                names.partition(partition)
+            )
         }
         Objection::MayHaltControllers(set) => {
-            format!("the request could halt Kafka's controllers, because {} may be too new", names.partitions(set))
+            format!(
+                "the request could halt Kafka's controllers, because {} may be too new",
+                names.partitions(set)
+            )
         }
         Objection::MayLoseReplicas(set) => {
-            format!("a fast failover of {} is not allowed, or could cost more than one replica", names.partitions(set))
+            format!(
+                "a fast failover of {} is not allowed, or could cost more than one replica",
+                names.partitions(set)
+            )
         }
-        Objection::OpenRequest { partitions, held_by } => fast_failover::open_request(partitions.len(), held_by),
+        Objection::OpenRequest {
+            partitions,
+            held_by,
+        } => fast_failover::open_request(partitions.len(), held_by),
         Objection::MinIsr(set) => {
-            format!("{} would fall below min.insync.replicas", names.partitions(set))
+            format!(
+                "{} would fall below min.insync.replicas",
+                names.partitions(set)
+            )
         }
         Objection::Collateral(set) => {
-            format!("{} would stop working, which Kafka alone would not cause", names.partitions(set))
+            format!(
+                "{} would stop working, which Kafka alone would not cause",
+                names.partitions(set)
+            )
         }
         Objection::NamesUnregistered(broker) => {
             format!("{broker} is not registered, or too few registered brokers would remain")
@@ -166,30 +233,56 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
             format!("all log directories of {broker} are cordoned, so Kafka would refuse the plan")
         }
         Objection::OnlyMember { broker, partitions } => {
-            format!("{broker} has the only in-sync replica of {}", names.partitions(partitions))
+            format!(
+                "{broker} has the only in-sync replica of {}",
+                names.partitions(partitions)
+            )
         }
         Objection::TooManyMoves { moves, limit } => {
-            format!("one step would change {}, and the limit is {limit}", count_text(*moves, "partition"))
+            format!(
+                "one step would change {}, and the limit is {limit}",
+                count_text(*moves, "partition")
+            )
         }
-        Objection::AtRisk { partitions, records: Some(records), limit } => {
+        Objection::AtRisk {
+            partitions,
+            records: Some(records),
+            limit,
+        } => {
             let set = names.partitions(partitions);
-            format!("{} of {set} could be lost, and the limit is {limit}", count_text(*records, "acks=1 record"))
+            format!(
+                "{} of {set} could be lost, and the limit is {limit}",
+                count_text(*records, "acks=1 record")
+            )
         }
-        Objection::AtRisk { partitions, records: None, .. } => {
-            format!("an unknown number of acks=1 records of {} could be lost", names.partitions(partitions))
+        Objection::AtRisk {
+            partitions,
+            records: None,
+            ..
+        } => {
+            format!(
+                "an unknown number of acks=1 records of {} could be lost",
+                names.partitions(partitions)
+            )
         }
         Objection::ProcessEnded(broker) => {
-            format!("the process of {broker} has ended, and the command could end the one that starts")
+            format!(
+                "the process of {broker} has ended, and the command could end the one that starts"
+            )
         }
         Objection::PlanInFlight(incident) => format!("the plan of {incident} is still running"),
-        Objection::ClusterStateChanged => "the cluster has changed since the plan was made".to_owned(),
+        Objection::ClusterStateChanged => {
+            "the cluster has changed since the plan was made".to_owned()
+        }
     }
 }
 
 /// Says why Tanist does nothing.
 pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
     match why {
-        Inaction::NothingToDo(FindingKind::BrokerRecovering) => "the broker is starting by itself".into(),
+        Inaction::NothingToDo(FindingKind::BrokerRecovering) => {
+            "the broker is starting by itself".into()
+        }
         Inaction::NothingToDo(FindingKind::BrokerShutDown) => {
             "other brokers took over its leadership before it stopped".into()
         }
@@ -197,23 +290,37 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             "some nodes reach the broker and others do not: check the network between them".into()
         }
         Inaction::NothingToDo(FindingKind::Unknown) => {
-            text!("too few nodes can judge the broker: see `{}` for the reason on each node", actions::status())
+            text!(
+                "too few nodes can judge the broker: see `{}` for the reason on each node",
+                actions::status()
+            )
         }
-        Inaction::NothingToDo(kind) if kind.is_gray() => "too few nodes see signs of the failure now".into(),
-        // The finding stays until the broker is healthy, but Tanist only acts while the broker is unreachable.
-        Inaction::NothingToDo(_) => "the broker answers again, and Tanist waits until it is healthy".into(),
+        Inaction::NothingToDo(kind) if kind.is_gray() => {
+            "too few nodes see signs of the failure now".into()
+        }
+        // The finding stays until the broker is healthy, but Tanist only acts while the broker is
+        // unreachable.
+        Inaction::NothingToDo(_) => {
+            "the broker answers again, and Tanist waits until it is healthy".into()
+        }
         Inaction::WarningOnly(FindingKind::MetadataLagging) => {
             "check the broker's disk and its connection to the controllers".into()
         }
         Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".into(),
         Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".into(),
         Inaction::Held(all) => join_sentences(objections(all, names)).into(),
-        Inaction::NoPlan(NoPlan::NothingAffected) => "the broker leads no partitions, and no writes wait for it".into(),
+        Inaction::NoPlan(NoPlan::NothingAffected) => {
+            "the broker leads no partitions, and no writes wait for it".into()
+        }
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
-            text!("no other replica can lead {}: repair the broker", names.partitions(set))
+            text!(
+                "no other replica can lead {}: repair the broker",
+                names.partitions(set)
+            )
         }
         Inaction::NoPlan(NoPlan::ReplicaUnregistered(broker, set)) => text!(
-            "Kafka accepts no other leader for {}, because their replica {broker} is not registered: start {broker}, or run `{}`",
+            "Kafka accepts no other leader for {}, because their replica {broker} is not \
+             registered: start {broker}, or run `{}`",
             names.partitions(set),
             actions::change(&ChangeRequest::Drain { broker: *broker })
         ),
@@ -221,32 +328,49 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             text!("a new leader would wait for {broker}, which does not copy: repair {broker}")
         }
         Inaction::NoPlan(NoPlan::ThrottleExhausted(broker)) => text!(
-            "a new leader would wait for {broker}, whose follower.replication.throttled.rate is below its traffic: raise or remove it"
+            "a new leader would wait for {broker}, whose follower.replication.throttled.rate is \
+             below its traffic: raise or remove it"
         ),
         Inaction::NoPlan(NoPlan::NotProven) => {
             "nothing has shown yet that the broker is repaired: see the alert".into()
         }
-        Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".into(),
+        Inaction::NoPlan(NoPlan::TopologyUnknown) => {
+            "Tanist does not have enough cluster metadata".into()
+        }
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
-        Inaction::NoPlan(NoPlan::NotStableYet) => "the broker has not been stable for long enough to lead again".into(),
+        Inaction::NoPlan(NoPlan::NotStableYet) => {
+            "the broker has not been stable for long enough to lead again".into()
+        }
         Inaction::NoPlan(NoPlan::NotCopied) => {
-            "the other brokers do not copy from the broker, so it must not lead: see the alert".into()
+            "the other brokers do not copy from the broker, so it must not lead: see the alert"
+                .into()
         }
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
-            text!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
+            text!(
+                "too few other replicas of {} are in sync: bring the broker back",
+                names.partitions(set)
+            )
         }
         Inaction::NoPlan(NoPlan::LeftInIsr(left)) => fast_failover::left_in_isr(left).into(),
         Inaction::InPlanFor(other) => {
             text!("the broker needs no plan of its own, because the plan for {other} covers it")
         }
         Inaction::ReplicasBehind => {
-            text!("other replicas have fallen behind, and copying could be the reason: see `{}`", actions::risks())
+            text!(
+                "other replicas have fallen behind, and copying could be the reason: see `{}`",
+                actions::risks()
+            )
         }
         Inaction::BrokerDown(broker) => {
-            text!("{broker} is down, but gets new replicas: bring it back, or end the change with `tanist reject`")
+            text!(
+                "{broker} is down, but gets new replicas: bring it back, or end the change with \
+                 `tanist reject`"
+            )
         }
         Inaction::RetriesExhausted => {
-            "Tanist has used all attempts for this incident, and the failure remains: repair the broker".into()
+            "Tanist has used all attempts for this incident, and the failure remains: repair the \
+             broker"
+                .into()
         }
     }
 }
@@ -261,8 +385,12 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
         Transition::TrialFailed => {
             format!("{broker} has failed its trial: its followers did not all copy a new record")
         }
-        Transition::Cleared(Proof::FollowersCopied) => format!("{broker} may lead: its followers copy new records"),
-        Transition::Cleared(Proof::NothingToCopy) => format!("{broker} may lead: its trial had no records to copy"),
+        Transition::Cleared(Proof::FollowersCopied) => {
+            format!("{broker} may lead: its followers copy new records")
+        }
+        Transition::Cleared(Proof::NothingToCopy) => {
+            format!("{broker} may lead: its trial had no records to copy")
+        }
         Transition::Cleared(Proof::PersonAgrees(by)) => {
             format!("{broker} may lead: {} says that it works", escape(&by.0))
         }
@@ -277,7 +405,9 @@ pub(super) fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it answered, but did not do its work",
-        Ineligible::Suspected => "it had failed as a leader, and nothing had shown that it was repaired",
+        Ineligible::Suspected => {
+            "it had failed as a leader, and nothing had shown that it was repaired"
+        }
         Ineligible::NotActive => "it was fenced, shutting down or unregistered",
         Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
         Ineligible::Maintenance => "it was in maintenance",
@@ -294,13 +424,21 @@ pub(super) fn score(score: &Score) -> String {
         Promotion::Prefer => parts.push("preferred by the settings".to_owned()),
         Promotion::Neutral => {}
         Promotion::PreferNot => parts.push("avoided by the settings".to_owned()),
-        Promotion::LastResort => parts.push("the last resort, because its own failure may last".to_owned()),
+        Promotion::LastResort => {
+            parts.push("the last resort, because its own failure may last".to_owned())
+        }
     }
     if score.shares_failed_rack == FailedRack::Yes {
         parts.push("in the rack of the failed broker".to_owned());
     }
     // These parts are 0 in most clusters. Leaving them out keeps the line short.
-    let unless_zero = |name: &str, part: u32| if part == 0 { String::new() } else { format!("{name} {part}, ") };
+    let unless_zero = |name: &str, part: u32| {
+        if part == 0 {
+            String::new()
+        } else {
+            format!("{name} {part}, ")
+        }
+    };
     parts.push(format!(
         "score {} (lag {}, {}{}rack {}, load {}, {}{}health {})",
         score.weighted_permille,
@@ -313,7 +451,10 @@ pub(super) fn score(score: &Score) -> String {
         unless_zero("load as coordinator", score.internal_partitions_permille),
         score.health_permille
     ));
-    parts.push(format!("replica {} in the original order", u32::from(score.position) + 1));
+    parts.push(format!(
+        "replica {} in the original order",
+        u32::from(score.position) + 1
+    ));
     parts.join(", ")
 }
 
@@ -338,8 +479,12 @@ fn vote(node: NodeId, vote: &Vote) -> String {
         Ballot::Reachable => "reachable".to_owned(),
         Ballot::Undecided => format!("undecided, {}", seen.unwrap_or("no clear answer")),
         Ballot::Unavailable(why) => format!("cannot check it, {}", probe_error_name(why)),
-        Ballot::Abstained => return format!("{node} abstained because its own health score is too high"),
-        Ballot::NoVote => return format!("{node} has no vote because it runs on the same host as the broker"),
+        Ballot::Abstained => {
+            return format!("{node} abstained because its own health score is too high");
+        }
+        Ballot::NoVote => {
+            return format!("{node} has no vote because it runs on the same host as the broker");
+        }
         Ballot::NoReport => return format!("{node} sent no report"),
     };
     format!("{node} {says} for {}", duration_text(vote.unchanged_for))
@@ -356,9 +501,15 @@ pub(super) fn gray_vote(seen: GrayFailure) -> String {
 
 /// Says by what Tanist has recognised a gray failure.
 pub(super) fn gray_evidence(finding: &Finding) -> Option<&'static str> {
-    let is_certain = finding.votes.values().filter_map(|vote| vote.gray_failure).any(|seen| seen.is_certain);
+    let is_certain = finding
+        .votes
+        .values()
+        .filter_map(|vote| vote.gray_failure)
+        .any(|seen| seen.is_certain);
     Some(match finding.kind {
-        FindingKind::DiskStalled => "it answers and reaches the controllers, but none of its logs grows",
+        FindingKind::DiskStalled => {
+            "it answers and reaches the controllers, but none of its logs grows"
+        }
         FindingKind::FollowersCutOff if is_certain => {
             "its high watermarks stand still, and its followers do copy from other leaders"
         }
@@ -367,7 +518,8 @@ pub(super) fn gray_evidence(finding: &Finding) -> Option<&'static str> {
         }
         FindingKind::SlowFollower => "it alone holds back the high watermarks of several leaders",
         FindingKind::ClientWritesStopped => {
-            "its busy partitions have stopped together, and other leaders still get records of these topics"
+            "its busy partitions have stopped together, and other leaders still get records of \
+             these topics"
         }
         _ => return None,
     })
@@ -386,16 +538,24 @@ pub(super) fn unreachable_votes(finding: &Finding) -> String {
 
 /// Says what is wrong, with the finding's name for searches in the documentation.
 pub(super) fn finding(finding: &Finding) -> String {
-    let listener =
-        finding.listener.as_ref().map(|listener| format!(" on listener {}", escape(&listener.0))).unwrap_or_default();
+    let listener = finding
+        .listener
+        .as_ref()
+        .map(|listener| format!(" on listener {}", escape(&listener.0)))
+        .unwrap_or_default();
     let led = match finding.partitions_led {
         0 => "it led no partitions".to_owned(),
         led => format!("it led {}", count_text(led, "partition")),
     };
-    format!("{}{listener} ({}); {led}", problem(finding.kind, finding.broker), finding.kind)
+    format!(
+        "{}{listener} ({}); {led}",
+        problem(finding.kind, finding.broker),
+        finding.kind
+    )
 }
 
-/// Returns the evidence for a finding: the votes, the position in the metadata log and client traffic.
+/// Returns the evidence for a finding: the votes, the position in the metadata log and client
+/// traffic.
 pub(super) fn evidence(finding: &Finding) -> String {
     let mut text = join_commas(finding.votes.iter().map(|(node, cast)| vote(*node, cast)));
     text.extend(gray_evidence(finding).map(|signs| format!("; {signs}")));
@@ -403,12 +563,16 @@ pub(super) fn evidence(finding: &Finding) -> String {
     match finding.client_traffic {
         ClientTraffic::Unknown => {}
         ClientTraffic::None => text.push_str("; no client writes to its partitions"),
-        ClientTraffic::Active(partitions) => {
-            text.push_str(&format!("; clients still write to {}", count_text(partitions, "partition")))
-        }
+        ClientTraffic::Active(partitions) => text.push_str(&format!(
+            "; clients still write to {}",
+            count_text(partitions, "partition")
+        )),
     }
     if 1 < finding.unreachable_brokers {
-        text.push_str(&format!("; {} are unreachable at once", count_text(finding.unreachable_brokers, "broker")));
+        text.push_str(&format!(
+            "; {} are unreachable at once",
+            count_text(finding.unreachable_brokers, "broker")
+        ));
     }
     text
 }
@@ -421,7 +585,10 @@ fn catch_up(catch_up: &CatchUpResult) -> String {
         MetadataLagState::Unknown => "its position in the metadata log is unknown".to_owned(),
         MetadataLagState::CaughtUp => "it still follows the metadata log".to_owned(),
         MetadataLagState::Lagging(records) => {
-            format!("it is {} behind in the metadata log", count_text(records, "record"))
+            format!(
+                "it is {} behind in the metadata log",
+                count_text(records, "record")
+            )
         }
         MetadataLagState::Missing => "it no longer follows the metadata log".to_owned(),
     }
@@ -431,7 +598,10 @@ pub(super) fn origin(origin: &Origin) -> String {
     match origin {
         Origin::Finding { kind, broker } => problem(*kind, *broker),
         Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
-        Origin::Undo { incident, by: Actor::Tanist } => {
+        Origin::Undo {
+            incident,
+            by: Actor::Tanist,
+        } => {
             format!("a step of {incident} has gone wrong, so Tanist takes it back")
         }
         Origin::Isolation { broker, by } => format!("{} asked to isolate {broker}", escape(&by.0)),
@@ -459,17 +629,38 @@ pub(super) fn when(when: StepCondition) -> &'static str {
 
 /// Says what a step does, without its partitions.
 pub(super) fn action(action: &Action) -> String {
-    let moved: usize = action.moves().iter().map(|moved| moved.partitions.len()).sum();
+    let moved: usize = action
+        .moves()
+        .iter()
+        .map(|moved| moved.partitions.len())
+        .sum();
     match action {
         Action::RemoveFromIsr { broker, .. } => {
-            format!("take {broker} out of the ISR of {} and elect new leaders", count_text(moved, "partition"))
+            format!(
+                "take {broker} out of the ISR of {} and elect new leaders",
+                count_text(moved, "partition")
+            )
         }
-        Action::ReorderAndElect { moves } if moves.iter().all(|moved| moved.leader == Some(moved.new_leader)) => {
-            format!("restore the order of the replicas of {}", count_text(moved, "partition"))
+        Action::ReorderAndElect { moves }
+            if moves
+                .iter()
+                .all(|moved| moved.leader == Some(moved.new_leader)) =>
+        {
+            format!(
+                "restore the order of the replicas of {}",
+                count_text(moved, "partition")
+            )
         }
-        Action::ReorderAndElect { .. } => format!("move the leadership of {}", count_text(moved, "partition")),
-        Action::ElectPreferred { .. } => format!("elect the preferred leaders of {}", count_text(moved, "partition")),
-        Action::Isolate { broker } => format!("run isolate.command for {broker}, which cannot be undone"),
+        Action::ReorderAndElect { .. } => {
+            format!("move the leadership of {}", count_text(moved, "partition"))
+        }
+        Action::ElectPreferred { .. } => format!(
+            "elect the preferred leaders of {}",
+            count_text(moved, "partition")
+        ),
+        Action::Isolate { broker } => {
+            format!("run isolate.command for {broker}, which cannot be undone")
+        }
         Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => change_step(step),
     }
@@ -479,18 +670,32 @@ pub(super) fn action(action: &Action) -> String {
 fn change_step(step: &ChangeStep) -> String {
     match step {
         ChangeStep::Reassign { partitions } => {
-            format!("change the replicas of {}", count_text(partitions.len(), "partition"))
+            format!(
+                "change the replicas of {}",
+                count_text(partitions.len(), "partition")
+            )
         }
         ChangeStep::CancelReassignments { partitions } => {
             format!("stop copying {}", count_text(partitions.len(), "partition"))
         }
         ChangeStep::MoveLeaders { partitions } => {
-            format!("move the leadership of {}", count_text(partitions.len(), "partition"))
+            format!(
+                "move the leadership of {}",
+                count_text(partitions.len(), "partition")
+            )
         }
-        ChangeStep::ChangeSettings { settings } => format!("change {}", count_text(settings.len(), "setting")),
-        ChangeStep::AddPartitions { replicas, .. } => format!("add {}", count_text(replicas.len(), "partition")),
+        ChangeStep::ChangeSettings { settings } => {
+            format!("change {}", count_text(settings.len(), "setting"))
+        }
+        ChangeStep::AddPartitions { replicas, .. } => {
+            format!("add {}", count_text(replicas.len(), "partition"))
+        }
         ChangeStep::CreateTopic(topic) => {
-            format!("create {} with {}", topic.name, count_text(topic.replicas.len(), "partition"))
+            format!(
+                "create {} with {}",
+                topic.name,
+                count_text(topic.replicas.len(), "partition")
+            )
         }
         ChangeStep::ChangeTanist { name, .. } => format!("change {}", escape(name)),
     }
@@ -499,14 +704,21 @@ fn change_step(step: &ChangeStep) -> String {
 pub(super) fn ruling(ruling: &GuardRuling) -> String {
     match ruling {
         GuardRuling::Allowed => "allows the plan".to_owned(),
-        GuardRuling::NeedsApproval { risk, approvals_needed, expires_in } => {
+        GuardRuling::NeedsApproval {
+            risk,
+            approvals_needed,
+            expires_in,
+        } => {
             format!(
                 "needs the approval of {} within {} (risk {risk})",
                 people(*approvals_needed),
                 duration_text(*expires_in)
             )
         }
-        GuardRuling::Held(objections) => format!("stops the plan ({})", count_text(objections.len(), "objection")),
+        GuardRuling::Held(objections) => format!(
+            "stops the plan ({})",
+            count_text(objections.len(), "objection")
+        ),
     }
 }
 
@@ -521,8 +733,11 @@ pub(super) fn people(people: u8) -> String {
 pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
     match status {
         StepStatus::Done { applied, refused } => {
-            let mut text =
-                if applied.is_empty() { "done".to_owned() } else { format!("done for {}", names.partitions(applied)) };
+            let mut text = if applied.is_empty() {
+                "done".to_owned()
+            } else {
+                format!("done for {}", names.partitions(applied))
+            };
             for (why, set) in refused {
                 let reason = refusal(*why);
                 text.push_str(&if set.is_empty() {
@@ -537,7 +752,9 @@ pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
         StepStatus::NotSent(why) => format!("not sent: {}", not_sent(*why)),
         StepStatus::Refused(why) => format!("refused: {}", refusal(*why)),
         StepStatus::Unanswered => "sent, but no answer came".to_owned(),
-        StepStatus::NotConfirmed => "sent and answered, but Kafka's metadata does not show the change".to_owned(),
+        StepStatus::NotConfirmed => {
+            "sent and answered, but Kafka's metadata does not show the change".to_owned()
+        }
         StepStatus::DryRun => "not sent because the mode is observe".to_owned(),
     }
 }
@@ -551,19 +768,23 @@ pub fn refusal(why: StepRefusal) -> String {
         StepRefusal::ReplicaLost => "the replica on the failed broker is lost".to_owned(),
         StepRefusal::NotCopied => "the followers do not copy from the new leader".to_owned(),
         StepRefusal::Denied | StepRefusal::ChangeDenied => {
-            "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give this node's user the \
-             missing rights"
+            "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give \
+             this node's user the missing rights"
                 .to_owned()
         }
         StepRefusal::TopicExists => "a topic with this name exists".to_owned(),
         StepRefusal::PolicyViolation => "a policy of the Kafka cluster forbids it".to_owned(),
-        StepRefusal::InvalidReplicas => "Kafka cannot assign these replicas, for example because a broker is \
-                                         cordoned or not registered"
-            .to_owned(),
+        StepRefusal::InvalidReplicas => {
+            "Kafka cannot assign these replicas, for example because a broker is cordoned or not \
+             registered"
+                .to_owned()
+        }
         StepRefusal::CommandFailed => "isolate.command has failed".to_owned(),
         StepRefusal::InvalidSetting => "Kafka does not accept a setting".to_owned(),
         StepRefusal::KafkaError(code) => {
-            let name = ResponseError::try_from_code(code).map(|error| format!(" ({error})")).unwrap_or_default();
+            let name = ResponseError::try_from_code(code)
+                .map(|error| format!(" ({error})"))
+                .unwrap_or_default();
             format!("Kafka answered with error {code}{name}")
         }
     }
@@ -585,7 +806,9 @@ pub fn pause_file(node: NodeId, file: PauseFile) -> String {
     match file {
         PauseFile::Absent => format!("the PAUSE file of {node} is gone"),
         PauseFile::Present => format!("the PAUSE file of {node} pauses Tanist"),
-        PauseFile::Unreadable => format!("{node} cannot check for its PAUSE file, so Tanist is paused"),
+        PauseFile::Unreadable => {
+            format!("{node} cannot check for its PAUSE file, so Tanist is paused")
+        }
     }
 }
 
@@ -612,7 +835,9 @@ pub fn withdrawal(why: &Withdrawal) -> String {
         Withdrawal::Superseded { by: Some(by) } => format!("plan {} replaces it", by.short()),
         Withdrawal::Superseded { by: None } => "it is no longer needed".to_owned(),
         Withdrawal::IncidentClosed => "the incident was closed".to_owned(),
-        Withdrawal::AllNodesDown => "all Tanist nodes were down, which cancels approvals".to_owned(),
+        Withdrawal::AllNodesDown => {
+            "all Tanist nodes were down, which cancels approvals".to_owned()
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! `tanist status`: first whether the cluster works and what needs a person, then the tables, then the details.
+//! `tanist status`: first whether the cluster works and what needs a person, then the tables, then
+//! the details.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::{ProbeKind, Reachability};
 use tanist_model::operator::impact::PartitionsAtRisk;
 use tanist_model::operator::view::{
-    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
-    Quorum, StatusView,
+    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView,
+    ObservationView, PauseView, Quorum, StatusView,
 };
 use tanist_model::people::PersonSetting;
 use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
@@ -26,8 +27,8 @@ use super::change_status::open_change;
 use super::demotions::demotion_lines;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
-    texts, time_text, utc_minute_text, utc_text, wrap,
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted,
+    table, table_text, texts, time_text, utc_minute_text, utc_text, wrap,
 };
 use super::impact::impact_lines;
 use super::plans::plan_state;
@@ -54,16 +55,31 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
     let untested = fast_failover::untested_releases(&view.untested_releases, view.fast_failover);
     text.push(&sections(
         [
-            ("Open incidents", view.incidents.iter().map(|incident| incident_text(incident, view)).collect()),
+            (
+                "Open incidents",
+                view.incidents
+                    .iter()
+                    .map(|incident| incident_text(incident, view))
+                    .collect(),
+            ),
             ("Alerts", alerts(view).map(alert_line).collect()),
             ("Plans", plans.collect()),
             ("Changes", view.changes.iter().map(open_change).collect()),
             ("Planned work", maintenance_lines(&view.maintenance)),
             ("Rolling restart", open_restart(view.restart.as_ref())),
             ("Leadership", demotion_lines(view)),
-            ("Problems of this node", texts(view.problems.iter().map(|problem| escape(problem)))),
+            (
+                "Problems of this node",
+                texts(view.problems.iter().map(|problem| escape(problem))),
+            ),
             ("Disks", texts(failed_log_dirs(view))),
-            ("Settings", changed_settings(&view.settings).chain(texts(other_policies(view))).chain(untested).collect()),
+            (
+                "Settings",
+                changed_settings(&view.settings)
+                    .chain(texts(other_policies(view)))
+                    .chain(untested)
+                    .collect(),
+            ),
         ],
         style,
     ));
@@ -77,7 +93,13 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
     text.push(&wrap(&details(view), style));
     text.push(&sections(
         [
-            ("This node cannot check", texts(probe_error_lines(&view.unavailable_probes, view.cluster.as_ref()))),
+            (
+                "This node cannot check",
+                texts(probe_error_lines(
+                    &view.unavailable_probes,
+                    view.cluster.as_ref(),
+                )),
+            ),
             ("Data that this node lacks", texts(missing(view))),
         ],
         style,
@@ -100,14 +122,32 @@ fn summary(view: &StatusView) -> String {
     let reachable = view.brokers.iter().filter(|broker| broker.is_reachable());
     let brokers = match view.brokers.len() {
         0 => "no broker is known yet".to_owned(),
-        all => format!("{} of {} reachable", reachable.count(), count_text(all, "broker")),
+        all => format!(
+            "{} of {} reachable",
+            reachable.count(),
+            count_text(all, "broker")
+        ),
     };
-    let count = |number: usize, noun: &str| if number == 0 { format!("no {noun}s") } else { count_text(number, noun) };
+    let count = |number: usize, noun: &str| {
+        if number == 0 {
+            format!("no {noun}s")
+        } else {
+            count_text(number, noun)
+        }
+    };
     let knows_all = !view.brokers.is_empty()
         && !view.missing.contains(&MissingData::Topology)
-        && !view.unavailable_probes.iter().any(|probe| probe.probe == ProbeKind::Metadata);
+        && !view
+            .unavailable_probes
+            .iter()
+            .any(|probe| probe.probe == ProbeKind::Metadata);
     let writes_wait = view.incidents.iter().any(|incident| {
-        matches!(incident.state, Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_)))))
+        matches!(
+            incident.state,
+            Some(IncidentState::NoAction(Inaction::NoPlan(
+                NoPlan::LeftInIsr(_)
+            )))
+        )
     });
     let hung: Vec<BrokerId> = view
         .incidents
@@ -119,12 +159,16 @@ fn summary(view: &StatusView) -> String {
         _ if !view.impacts.is_empty() || writes_wait || !knows_all => String::new(),
         _ if !hung.is_empty() => {
             format!(
-                "all partitions work, but clients that were connected to {} may still wait for it; ",
+                "all partitions work, but clients that were connected to {} may still wait for \
+                 it; ",
                 join_and(hung)
             )
         }
         Some(calm) => {
-            format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm))
+            format!(
+                "clients can use all partitions again, but noticed a failure until {} ago; ",
+                duration_text(calm)
+            )
         }
         None => "clients can use all partitions; ".to_owned(),
     };
@@ -136,36 +180,66 @@ fn summary(view: &StatusView) -> String {
     )
 }
 
-/// Returns whether clients may still wait for a broker that hangs. New leaders do not free them: they keep a request until its
-/// connection answers, closes or times out, which takes a minute in librdkafka.
+/// Returns whether clients may still wait for a broker that hangs. New leaders do not free them:
+/// they keep a request until its connection answers, closes or times out, which takes a minute in
+/// librdkafka.
 fn holds_clients(incident: &IncidentView, view: &StatusView) -> bool {
     let is_refused = |seen: &ObservationView| seen.reachability == Reachability::Refused;
-    let still_hangs = |broker: &BrokerView| broker.trouble.is_some() && !broker.observations.values().any(is_refused);
+    let still_hangs = |broker: &BrokerView| {
+        broker.trouble.is_some() && !broker.observations.values().any(is_refused)
+    };
     incident.kind.hangs()
         && incident.open_for < CLIENT_TIMEOUT
-        && view.brokers.iter().any(|broker| broker.id == incident.broker && still_hangs(broker))
+        && view
+            .brokers
+            .iter()
+            .any(|broker| broker.id == incident.broker && still_hangs(broker))
 }
 
 /// Says which partitions the next failure would stop, if there are any.
-fn at_risk(PartitionsAtRisk { no_copy_to_spare, one_replica }: PartitionsAtRisk) -> Option<Text> {
-    let have = |count| format!("{} {}", count_text(count, "partition"), if count == 1 { "has" } else { "have" });
+fn at_risk(
+    PartitionsAtRisk {
+        no_copy_to_spare,
+        one_replica,
+    }: PartitionsAtRisk,
+) -> Option<Text> {
+    let have = |count| {
+        format!(
+            "{} {}",
+            count_text(count, "partition"),
+            if count == 1 { "has" } else { "have" }
+        )
+    };
     let parts = [
         (0 < no_copy_to_spare).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
         (0 < one_replica).then(|| format!("{} only one replica", have(one_replica))),
     ];
     let parts = join_and(parts.into_iter().flatten());
-    (!parts.is_empty()).then(|| text!("AT RISK: {parts}. To see what the next failure stops: {}", actions::risks()))
+    (!parts.is_empty()).then(|| {
+        text!(
+            "AT RISK: {parts}. To see what the next failure stops: {}",
+            actions::risks()
+        )
+    })
 }
 
 /// Returns the alerts that need a person. The incidents already tell the rest.
 fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
-    view.alerts.iter().filter(|alert| alert.level != AlertLevel::Information)
+    view.alerts
+        .iter()
+        .filter(|alert| alert.level != AlertLevel::Information)
 }
 
 /// Names the other nodes if this one reaches none of them. They may still have a leader.
 pub(super) fn cut_off_from(view: &StatusView) -> Option<String> {
-    let others: Vec<&NodeView> = view.nodes.iter().filter(|node| node.id != view.node).collect();
-    let is_cut_off = view.quorum == Quorum::Lost && !others.is_empty() && !others.iter().any(|node| node.is_heard());
+    let others: Vec<&NodeView> = view
+        .nodes
+        .iter()
+        .filter(|node| node.id != view.node)
+        .collect();
+    let is_cut_off = view.quorum == Quorum::Lost
+        && !others.is_empty()
+        && !others.iter().any(|node| node.is_heard());
     is_cut_off.then(|| join_and(others.iter().map(|node| node.id)))
 }
 
@@ -174,12 +248,17 @@ fn cannot_act(view: &StatusView) -> Vec<Text> {
     // The capitals are for terminals without colours.
     let mut lines = hindrances(view, str::to_uppercase);
     if view.mode == Mode::Observe {
-        lines.push(if view.is_single_node() { sentences::SINGLE_NODE.into() } else { sentences::observe_only() });
+        lines.push(if view.is_single_node() {
+            sentences::SINGLE_NODE.into()
+        } else {
+            sentences::observe_only()
+        });
     }
     lines
 }
 
-/// Says what keeps Tanist from acting, apart from its mode. `emphasize` changes the first words of each line.
+/// Says what keeps Tanist from acting, apart from its mode. `emphasize` changes the first words of
+/// each line.
 pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Vec<Text> {
     let [cannot_act_here, cannot_act, paused] =
         ["Tanist cannot act here", "Tanist cannot act", "Paused"].map(emphasize);
@@ -187,19 +266,25 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
     if view.quorum == Quorum::Lost {
         lines.push(match cut_off_from(view) {
             Some(others) => text!(
-                "{cannot_act_here}: {} cannot reach {others}. Ask one of them. If they do not answer either, start \
-                 them, or check the network between the nodes.",
+                "{cannot_act_here}: {} cannot reach {others}. Ask one of them. If they do not \
+                 answer either, start them, or check the network between the nodes.",
                 view.node
             ),
-            None if view.is_single_node() => "This node is starting. If this lasts, check its disk.".into(),
+            None if view.is_single_node() => {
+                "This node is starting. If this lasts, check its disk.".into()
+            }
             None => text!(
-                "{cannot_act}: it has no leader, because two of its three nodes must reach each other. Start the \
-                 nodes that are down and check the network between them."
+                "{cannot_act}: it has no leader, because two of its three nodes must reach each \
+                 other. Start the nodes that are down and check the network between them."
             ),
         });
     }
     lines.extend(view.paused.as_ref().map(|pause| match pause {
-        PauseView::ByPerson { by, reason, since_wall_ms } => text!(
+        PauseView::ByPerson {
+            by,
+            reason,
+            since_wall_ms,
+        } => text!(
             "{paused} by {} since {} UTC: {}. To continue: {}",
             escape(&by.0),
             utc_text(*since_wall_ms),
@@ -207,11 +292,14 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
             actions::resume()
         ),
         PauseView::ByFile { node } => {
-            text!("{paused} by the file PAUSE in the data directory of {node}. To continue, delete this file.")
+            text!(
+                "{paused} by the file PAUSE in the data directory of {node}. To continue, delete \
+                 this file."
+            )
         }
         PauseView::FileUnreadable { node } => text!(
-            "{paused} because {node} cannot check whether the file PAUSE exists. Check the disk and the permissions of \
-             its data directory."
+            "{paused} because {node} cannot check whether the file PAUSE exists. Check the disk \
+             and the permissions of its data directory."
         ),
     }));
     lines
@@ -219,29 +307,52 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
 
 /// Says what is wrong, and what happens next or what the reader should do.
 fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
-    let IncidentView { id, kind, broker, open_for, state, failback, .. } = incident;
-    let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
+    let IncidentView {
+        id,
+        kind,
+        broker,
+        open_for,
+        state,
+        failback,
+        ..
+    } = incident;
+    let answers = view
+        .brokers
+        .iter()
+        .any(|listed| listed.id == *broker && listed.answers());
     let text: Text = match (state, failback) {
         // It has answered all the time, and only a failback shows whether it works again.
-        (None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), Some(failback))
-            if kind.is_gray() =>
-        {
+        (
+            None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }),
+            Some(failback),
+        ) if kind.is_gray() => {
             let past = sentences::past_problem(*kind, *broker);
-            text!("{past}; Tanist returns to the old leaders and replica orders {}", failback_time(failback))
+            text!(
+                "{past}; Tanist returns to the old leaders and replica orders {}",
+                failback_time(failback)
+            )
         }
-        (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None) if kind.has_stopped() && answers => {
+        (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None)
+            if kind.has_stopped() && answers =>
+        {
             text!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
-        (Some(IncidentState::InFlight(_)), Some(_)) => text!("{broker} is back; Tanist is returning its leadership"),
+        (Some(IncidentState::InFlight(_)), Some(_)) => {
+            text!("{broker} is back; Tanist is returning its leadership")
+        }
         (
             Some(IncidentState::PendingApproval(plan)),
-            Some(FailbackView { delay: Some(FailbackDelay::NeedsPerson), .. }),
+            Some(FailbackView {
+                delay: Some(FailbackDelay::NeedsPerson),
+                ..
+            }),
         ) => text!(
             "{}; if that is repaired, approve the plan that returns its leadership: {}",
             sentences::past_problem(*kind, *broker),
             actions::show_plan(plan)
         ),
-        // A plan that waits for people, or that the guard stops, says more than the time that is left.
+        // A plan that waits for people, or that the guard stops, says more than the time that is
+        // left.
         (Some(IncidentState::PendingApproval(plan)), Some(_)) => text!(
             "{broker} is back; the plan that returns its leadership waits for your approval: {}",
             actions::show_plan(plan)
@@ -249,37 +360,65 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         (
             Some(IncidentState::NoAction(
                 why @ (Inaction::Held(_)
-                | Inaction::NoPlan(NoPlan::ReplicaDoesNotCopy(_) | NoPlan::ThrottleExhausted(_))),
+                | Inaction::NoPlan(
+                    NoPlan::ReplicaDoesNotCopy(_) | NoPlan::ThrottleExhausted(_),
+                )),
             )),
             Some(failback),
         ) if failback.remaining.is_zero() => {
             let why = sentences::inaction(why, &TopicNames::default());
-            text!("{broker} is back; Tanist does not return its leadership yet: {}", why)
+            text!(
+                "{broker} is back; Tanist does not return its leadership yet: {}",
+                why
+            )
         }
         (_, None) => {
-            let next =
-                state.as_ref().map_or_else(|| "Tanist has not decided yet".into(), |state| next_text(incident, state));
+            let next = state.as_ref().map_or_else(
+                || "Tanist has not decided yet".into(),
+                |state| next_text(incident, state),
+            );
             text!("{}; {}", sentences::problem(*kind, *broker), next)
         }
-        (_, Some(failback)) => text!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
+        (_, Some(failback)) => text!(
+            "{broker} is back; Tanist returns its leadership {}",
+            failback_time(failback)
+        ),
     };
-    let text = Text::join([text].into_iter().chain(texts(fast_failover::consequences(incident))), "; ");
-    text!("{id}: {} (open for {}; details: {})", text, duration_text(*open_for), actions::why(*id))
+    let text = Text::join(
+        [text]
+            .into_iter()
+            .chain(texts(fast_failover::consequences(incident))),
+        "; ",
+    );
+    text!(
+        "{id}: {} (open for {}; details: {})",
+        text,
+        duration_text(*open_for),
+        actions::why(*id)
+    )
 }
 
 /// Says when leadership returns to a broker, and why that takes longer than it first seemed.
 pub(super) fn failback_time(failback: &FailbackView) -> String {
-    let (remaining, stable_time) = (duration_text(failback.remaining), duration_text(failback.stable_time));
+    let (remaining, stable_time) = (
+        duration_text(failback.remaining),
+        duration_text(failback.stable_time),
+    );
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
         Some(FailbackDelay::LostReplicas) => "when its lost replicas are back".to_owned(),
-        Some(FailbackDelay::NeedsPerson) => "when a person says that it is repaired: see the alert".to_owned(),
+        Some(FailbackDelay::NeedsPerson) => {
+            "when a person says that it is repaired: see the alert".to_owned()
+        }
         Some(FailbackDelay::NeedsTrial) => {
             format!("if it passes a trial with one partition, which is due in {remaining}")
         }
         _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
         Some(FailbackDelay::AnsweredLate) => {
-            format!("in {remaining}: it answered late, so the {stable_time} for which it must be healthy began again")
+            format!(
+                "in {remaining}: it answered late, so the {stable_time} for which it must be \
+                 healthy began again"
+            )
         }
         None => format!("in {remaining}, when it has been healthy for {stable_time}"),
     }
@@ -288,26 +427,37 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
 fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
     match state {
         IncidentState::InFlight(_)
-            if incident.failed_over && incident.kind.hangs() || incident.kind == FindingKind::SlowFollower =>
+            if incident.failed_over && incident.kind.hangs()
+                || incident.kind == FindingKind::SlowFollower =>
         {
             "Tanist carries out a plan".into()
         }
         IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".into(),
         IncidentState::PendingApproval(plan) => {
-            text!("a plan waits for your approval: {}", actions::show_plan(plan))
+            text!(
+                "a plan waits for your approval: {}",
+                actions::show_plan(plan)
+            )
         }
         IncidentState::WouldAct(plan) => {
-            text!("Tanist would act, but the mode is observe: {}", actions::show_plan(plan))
+            text!(
+                "Tanist would act, but the mode is observe: {}",
+                actions::show_plan(plan)
+            )
         }
-        IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => "it leads no partitions now".into(),
+        IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => {
+            "it leads no partitions now".into()
+        }
         IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
-        | IncidentState::Executed { status: OutcomeStatus::Done, .. }
-            if incident.failed_over =>
-        {
+        | IncidentState::Executed {
+            status: OutcomeStatus::Done,
+            ..
+        } if incident.failed_over => {
             let IncidentView { broker, kind, .. } = incident;
             let next = match kind {
                 FindingKind::BrokerCrashed => format!("Start {broker} again"),
-                _ => sentences::gray_remedy(*kind, *broker).unwrap_or_else(|| format!("Check {broker}")),
+                _ => sentences::gray_remedy(*kind, *broker)
+                    .unwrap_or_else(|| format!("Check {broker}")),
             };
             let done = if *kind == FindingKind::SlowFollower {
                 "Tanist has taken it out of the ISRs"
@@ -317,9 +467,14 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
             text!("{done}. {next}")
         }
         IncidentState::NoAction(why) => {
-            text!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))
+            text!(
+                "Tanist does not act: {}",
+                sentences::inaction(why, &TopicNames::default())
+            )
         }
-        IncidentState::Executed { status, .. } => text!("Tanist's plan: {}", sentences::outcome(*status)),
+        IncidentState::Executed { status, .. } => {
+            text!("Tanist's plan: {}", sentences::outcome(*status))
+        }
     }
 }
 
@@ -338,17 +493,32 @@ pub(super) fn maintenance_lines(all: &Maintenances) -> Vec<Text> {
 }
 
 fn failed_log_dirs(view: &StatusView) -> Vec<String> {
-    let failed =
-        view.brokers.iter().filter_map(|broker| Some((broker.id, broker.failed_log_dirs.filter(|dirs| 0 < *dirs)?)));
-    failed.map(|(id, dirs)| format!("{id} has {}: check its disks", count_text(dirs, "failed log dir"))).collect()
+    let failed = view
+        .brokers
+        .iter()
+        .filter_map(|broker| Some((broker.id, broker.failed_log_dirs.filter(|dirs| 0 < *dirs)?)));
+    failed
+        .map(|(id, dirs)| {
+            format!(
+                "{id} has {}: check its disks",
+                count_text(dirs, "failed log dir")
+            )
+        })
+        .collect()
 }
 
 /// Says which settings do not have the value of the settings files, and how to return to it.
 fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
     // What people may do is no news: see `tanist people list`.
-    let own = settings.iter().filter(|(name, _)| PersonSetting::from_name(name).is_none());
+    let own = settings
+        .iter()
+        .filter(|(name, _)| PersonSetting::from_name(name).is_none());
     own.map(|(name, changed)| {
-        let reason = changed.reason.as_ref().map(|reason| format!(": {}", quoted(reason.text()))).unwrap_or_default();
+        let reason = changed
+            .reason
+            .as_ref()
+            .map(|reason| format!(": {}", quoted(reason.text())))
+            .unwrap_or_default();
         text!(
             "{} is {} since {} UTC ({}{reason}). To use the settings files again: {}",
             escape(name),
@@ -362,11 +532,14 @@ fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
 
 /// Names the nodes that would decide differently if they became leader.
 fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
-    let other = view.nodes.iter().filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
+    let other = view
+        .nodes
+        .iter()
+        .filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
     other.map(|(node, own)| {
         format!(
-            "{node} has different settings (policy {}, but {} is in force): give all three nodes the same settings, \
-                 and compare them with `tanist config print`",
+            "{node} has different settings (policy {}, but {} is in force): give all three nodes \
+             the same settings, and compare them with `tanist config print`",
             own.short(),
             view.policy.short()
         )
@@ -374,9 +547,15 @@ fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
 }
 
 fn brokers(view: &StatusView, style: Style) -> String {
-    let mut table = table(style, &["broker", "rack", "state", "leads", "replicas", "reached by"]);
+    let mut table = table(
+        style,
+        &["broker", "rack", "state", "leads", "replicas", "reached by"],
+    );
     for broker in &view.brokers {
-        let rack = broker.rack.as_ref().map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
+        let rack = broker
+            .rack
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
         table.add_row([
             Cell::new(broker.id),
             Cell::new(rack),
@@ -391,21 +570,25 @@ fn brokers(view: &StatusView, style: Style) -> String {
 
 /// Says which nodes reach a broker, in detail only if one does not.
 fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
-    let is_fine =
-        |seen: &ObservationView| seen.reachability == Reachability::Reachable && !seen.metadata_lag.is_lagging();
+    let is_fine = |seen: &ObservationView| {
+        seen.reachability == Reachability::Reachable && !seen.metadata_lag.is_lagging()
+    };
     let seen = |node: &NodeView| broker.observations.get(&node.id);
     let cell = if nodes.iter().all(|node| seen(node).is_some_and(is_fine)) {
         Cell::new("all nodes")
     } else {
         let mut views: BTreeMap<String, (Vec<NodeId>, Option<Duration>)> = BTreeMap::new();
         for node in nodes {
-            let what = seen(node).map_or_else(|| "no report".to_owned(), |seen| observation_text(*seen));
+            let what =
+                seen(node).map_or_else(|| "no report".to_owned(), |seen| observation_text(*seen));
             let view = views.entry(what).or_default();
             view.0.push(node.id);
             view.1 = view.1.max(seen(node).map(|seen| seen.unchanged_for));
         }
         let one = |(what, (nodes, lasts)): (String, (Vec<NodeId>, Option<Duration>))| {
-            let lasts = lasts.map(|lasts| format!(" for {}", duration_text(lasts))).unwrap_or_default();
+            let lasts = lasts
+                .map(|lasts| format!(" for {}", duration_text(lasts)))
+                .unwrap_or_default();
             format!("{}: {what}{lasts}", join_and(nodes))
         };
         Cell::new(join_sentences(views.into_iter().map(one)))
@@ -420,24 +603,40 @@ fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
 
 fn observation_text(seen: ObservationView) -> String {
     // The time that follows is not that of the lag.
-    let lag = if seen.metadata_lag.is_lagging() { "lagging, and " } else { "" };
+    let lag = if seen.metadata_lag.is_lagging() {
+        "lagging, and "
+    } else {
+        ""
+    };
     format!("{lag}{}", sentences::reachability(seen.reachability))
 }
 
 /// Returns whether a node reports, works well and reaches Kafka's controllers.
 fn is_fine(node: &NodeView) -> bool {
-    node.heard_ago.is_some() && node.local_health == Some(0) && node.reaches_controller == Some(true)
+    node.heard_ago.is_some()
+        && node.local_health == Some(0)
+        && node.reaches_controller == Some(true)
 }
 
 fn nodes(view: &StatusView, style: Style) -> String {
-    let mut table = table(style, &["node", "role", "last report", "health score", "kafka controller"]);
+    let mut table = table(
+        style,
+        &[
+            "node",
+            "role",
+            "last report",
+            "health score",
+            "kafka controller",
+        ],
+    );
     let unknown = || "unknown".to_owned();
     for node in &view.nodes {
         table.add_row([
             node.id.to_string(),
             node_role(node, view.leader).to_owned(),
             last_report(node, view.node),
-            node.local_health.map_or_else(unknown, |score| format!("{score} (0 best, 8 worst)")),
+            node.local_health
+                .map_or_else(unknown, |score| format!("{score} (0 best, 8 worst)")),
             match node.reaches_controller {
                 Some(true) => "reachable".to_owned(),
                 Some(false) => "NOT reachable".to_owned(),
@@ -465,11 +664,19 @@ fn last_report(node: &NodeView, me: NodeId) -> String {
 }
 
 fn details(view: &StatusView) -> String {
-    let cluster = view.cluster.as_ref().map_or_else(|| "unknown".to_owned(), |id| escape(&id.0));
-    let controller = view.controller.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
-    let leader = view.leader.map_or_else(String::new, |leader| format!(", led by {leader}"));
+    let cluster = view
+        .cluster
+        .as_ref()
+        .map_or_else(|| "unknown".to_owned(), |id| escape(&id.0));
+    let controller = view
+        .controller
+        .map_or_else(|| "unknown".to_owned(), |id| id.to_string());
+    let leader = view
+        .leader
+        .map_or_else(String::new, |leader| format!(", led by {leader}"));
     format!(
-        "cluster {cluster}, active controller {controller}, mode {}{leader}, policy {}, term {}, {} in the audit log",
+        "cluster {cluster}, active controller {controller}, mode {}{leader}, policy {}, term {}, \
+         {} in the audit log",
         view.mode,
         view.policy.short(),
         view.term,
@@ -482,9 +689,15 @@ fn missing(view: &StatusView) -> Vec<String> {
         MissingData::Report(node) => format!("the report of {node}"),
         MissingData::Topology => "the cluster metadata".to_owned(),
         MissingData::LogEnds(broker) => format!("the log end offsets of {broker}"),
-        MissingData::Probe(probe, why) => format!("{} ({})", probe_subject(*probe), probe_error_name(*why)),
+        MissingData::Probe(probe, why) => {
+            format!("{} ({})", probe_subject(*probe), probe_error_name(*why))
+        }
         MissingData::MinIsr => "min.insync.replicas of some topics".to_owned(),
         MissingData::Controller => "the active controller".to_owned(),
     };
-    if view.missing.is_empty() { Vec::new() } else { vec![join_commas(view.missing.iter().map(one))] }
+    if view.missing.is_empty() {
+        Vec::new()
+    } else {
+        vec![join_commas(view.missing.iter().map(one))]
+    }
 }

@@ -252,8 +252,15 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
 
 #[test]
 fn short_answers_have_at_most_ten_lines() {
-    let short = |question: &str| answer(&OperatorResponse::Explained(why(question, &history())), Style::plain(200));
-    let all = ["inc-4", "b3", "orders-7", "03:31", "not b3 orders-7"].map(short).join("\n");
+    let short = |question: &str| {
+        answer(
+            &OperatorResponse::Explained(why(question, &history())),
+            Style::plain(200),
+        )
+    };
+    let all = ["inc-4", "b3", "orders-7", "03:31", "not b3 orders-7"]
+        .map(short)
+        .join("\n");
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
           impact: 4 partitions had no working leader for 210 ms
@@ -295,7 +302,15 @@ fn short_answers_have_at_most_ten_lines() {
 
 #[test]
 fn why_calculates_with_the_session_timeout_of_the_cluster() {
-    let told = |timeout| super::why(&"inc-4".parse().unwrap(), &history(), ReadFrom::START, timeout).lines;
+    let told = |timeout| {
+        super::why(
+            &"inc-4".parse().unwrap(),
+            &history(),
+            ReadFrom::START,
+            timeout,
+        )
+        .lines
+    };
     let kafka_alone = |time: &str| format!("  Kafka alone: about {time} (calculated)");
     assert!(told(DEFAULT_SESSION_TIMEOUT).contains(&kafka_alone("8.90 s")));
     let slower = told(DEFAULT_SESSION_TIMEOUT + Duration::from_secs(9));
@@ -307,18 +322,30 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
     let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
     records.retain(|record| record.incident == Some(IncidentId(4)));
     let report = |records: &[Record]| {
-        IncidentReport::from_records(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT).unwrap()
+        IncidentReport::from_records(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT)
+            .unwrap()
     };
-    assert!(matches!(report(&records).response, IncidentResponse::MovedLeadership { .. }));
+    assert!(matches!(
+        report(&records).response,
+        IncidentResponse::MovedLeadership { .. }
+    ));
     // Tanist was paused until Kafka had helped.
     let mut waited = records[1].clone();
-    let Body::Decided(decision) = &mut waited.body else { panic!("{waited:?}") };
+    let Body::Decided(decision) = &mut waited.body else {
+        panic!("{waited:?}")
+    };
     (decision.plan, decision.plan_digest) = (None, None);
     decision.verdict = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
     records.insert(1, waited);
     let report = report(&records);
-    assert!(matches!(report.response, IncidentResponse::NoAction(_)), "{report:?}");
-    assert!(matches!(report.kafka_alone, Some(Outage::Measured(_))), "{report:?}");
+    assert!(
+        matches!(report.response, IncidentResponse::NoAction(_)),
+        "{report:?}"
+    );
+    assert!(
+        matches!(report.kafka_alone, Some(Outage::Measured(_))),
+        "{report:?}"
+    );
 }
 
 #[test]
@@ -327,14 +354,28 @@ fn each_failure_of_an_incident_has_its_own_report() {
     records.retain(|record| record.incident == Some(IncidentId(4)));
     records.retain(|record| !matches!(record.body, Body::IncidentClosed { .. }));
     let mut again = records[0].clone();
-    let Body::IncidentOpened(finding) = again.body else { panic!("{again:?}") };
+    let Body::IncidentOpened(finding) = again.body else {
+        panic!("{again:?}")
+    };
     again.wall_ms += 600_000;
-    again.body = Body::FailedAgain(Finding { partitions_led: 9, ..finding });
+    again.body = Body::FailedAgain(Finding {
+        partitions_led: 9,
+        ..finding
+    });
     records.push(again);
-    let reports = IncidentReport::each_failure(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT);
-    let [last, first] = reports.as_slice() else { panic!("{reports:?}") };
-    assert_eq!((last.partitions_led, last.end, &last.response), (9, None, &IncidentResponse::Unfinished));
-    assert!(matches!(first.response, IncidentResponse::MovedLeadership { .. }), "{first:?}");
+    let reports =
+        IncidentReport::each_failure(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT);
+    let [last, first] = reports.as_slice() else {
+        panic!("{reports:?}")
+    };
+    assert_eq!(
+        (last.partitions_led, last.end, &last.response),
+        (9, None, &IncidentResponse::Unfinished)
+    );
+    assert!(
+        matches!(first.response, IncidentResponse::MovedLeadership { .. }),
+        "{first:?}"
+    );
     assert_eq!(first.end.map(|end| end.wall_ms), Some(last.began_wall_ms));
 }
 
@@ -343,7 +384,10 @@ fn page_of_a_minute_comes_first_with_its_end() {
     let mut records = history();
     let first = |records: &[_]| why("03:32", records).lines.remove(0);
     let page = first(&records);
-    assert!(page.starts_with("page at 2026-11-22 03:32:00") && page.contains(", not over yet: "), "{page}");
+    assert!(
+        page.starts_with("page at 2026-11-22 03:32:00") && page.contains(", not over yet: "),
+        "{page}"
+    );
     let (mut index, mut end) = records.last().unwrap().clone();
     let key = records.iter().find_map(|(_, record)| match &record.body {
         Body::Alert { alert } => Some(alert.key.clone()),
@@ -351,28 +395,53 @@ fn page_of_a_minute_comes_first_with_its_end() {
     });
     (index.0, end.body) = (index.0 + 1, Body::AlertEnded { key: key.unwrap() });
     records.push((index, end));
-    assert!(first(&records).contains(", over since 2026-11-22 03:40:00"), "{}", first(&records));
+    assert!(
+        first(&records).contains(", over since 2026-11-22 03:40:00"),
+        "{}",
+        first(&records)
+    );
 }
 
 #[test]
 fn why_about_an_unknown_subject_finds_no_record() {
-    for question in ["payments-3", "b9", "inc-99", "why not b9", "why b3 orders-7"] {
+    for question in [
+        "payments-3",
+        "b9",
+        "inc-99",
+        "why not b9",
+        "why b3 orders-7",
+    ] {
         let answer = why(question, &history());
-        assert!(answer.lines.iter().all(|line| line.starts_with("no record")), "{question}: {:?}", answer.lines);
+        assert!(
+            answer
+                .lines
+                .iter()
+                .all(|line| line.starts_with("no record")),
+            "{question}: {:?}",
+            answer.lines
+        );
     }
     assert_eq!(why("b9", &history()).found, AnswerFound::No);
     assert_eq!(why("b1", &[]).found, AnswerFound::No);
-    assert_eq!(why("03:12", &[]).lines, ["no record is from 03:12:00 UTC or earlier"]);
+    assert_eq!(
+        why("03:12", &[]).lines,
+        ["no record is from 03:12:00 UTC or earlier"]
+    );
 }
 
 /// Returns the audit log with a failback after the first incident.
 fn with_failback() -> Vec<(RecordIndex, Record)> {
     let mut records = history();
     let (_, mut back) = records[4].clone();
-    let Body::Decided(decision) = &mut back.body else { panic!("{back:?}") };
+    let Body::Decided(decision) = &mut back.body else {
+        panic!("{back:?}")
+    };
     decision.finding = None;
     let plan = decision.plan.as_mut().unwrap();
-    plan.origin = Origin::Failback { broker: b(1), incident: IncidentId(4) };
+    plan.origin = Origin::Failback {
+        broker: b(1),
+        incident: IncidentId(4),
+    };
     plan.choices = vec![LeaderChoice {
         partitions: orders([0, 1, 2, 7]),
         chosen: Some(b(1)),
@@ -403,8 +472,20 @@ fn why_after_a_failback_names_the_restored_replica_order() {
 #[test]
 fn why_claims_nothing_about_records_that_were_not_read() {
     let records: Vec<_> = history().into_iter().skip(13).collect();
-    let told = |read| super::why(&"03:40".parse().unwrap(), &records, read, DEFAULT_SESSION_TIMEOUT).lines.join("\n");
-    assert!(told(ReadFrom::START).contains("no incident was open, because no majority of the nodes saw a failure"));
+    let told = |read| {
+        super::why(
+            &"03:40".parse().unwrap(),
+            &records,
+            read,
+            DEFAULT_SESSION_TIMEOUT,
+        )
+        .lines
+        .join("\n")
+    };
+    assert!(
+        told(ReadFrom::START)
+            .contains("no incident was open, because no majority of the nodes saw a failure")
+    );
     let cut = told(ReadFrom::from(Some(RecordIndex(14))));
     assert!(!cut.contains("no incident was open"), "{cut}");
     assert!(cut.contains("records before 14 were not read"), "{cut}");
@@ -412,7 +493,12 @@ fn why_claims_nothing_about_records_that_were_not_read() {
 
 /// Answers a question from a whole audit log, for a cluster with Kafka's default settings.
 fn why(question: &str, records: &[(RecordIndex, Record)]) -> Explanation {
-    super::why(&question.parse().unwrap(), records, ReadFrom::START, DEFAULT_SESSION_TIMEOUT)
+    super::why(
+        &question.parse().unwrap(),
+        records,
+        ReadFrom::START,
+        DEFAULT_SESSION_TIMEOUT,
+    )
 }
 
 /// Compares the answer from the fixture's records with `expected`.

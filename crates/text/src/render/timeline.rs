@@ -1,11 +1,14 @@
-//! The life of an incident: first the result, then each record with its time, then why these leaders were chosen.
+//! The life of an incident: first the result, then each record with its time, then why these
+//! leaders were chosen.
 
 use std::time::Duration;
 
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::finding_of;
 use tanist_model::plan::Origin;
-use tanist_model::record::{Body, DecidedAction, Decision, FailoverStage, Outcome, OutcomeStatus, Record};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, FailoverStage, Outcome, OutcomeStatus, Record,
+};
 
 use super::formatting::{TopicNames, count_text, join_sentences, precise_duration_text, utc_text};
 use super::history::{outcome_lines, summary};
@@ -17,9 +20,14 @@ use crate::{Text, text};
 const TIMELINE_CHOICES_MAX: usize = 4;
 
 /// Returns the life of an incident line by line, or nothing if no record belongs to it.
-pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
-    let own: Vec<&(RecordIndex, Record)> =
-        records.iter().filter(|(_, record)| record.incident == Some(incident)).collect();
+pub(super) fn incident_timeline(
+    incident: IncidentId,
+    records: &[(RecordIndex, Record)],
+) -> Vec<Text> {
+    let own: Vec<&(RecordIndex, Record)> = records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(incident))
+        .collect();
     if own.is_empty() {
         return Vec::new();
     }
@@ -28,26 +36,46 @@ pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, R
     let mut decision: Option<&Decision> = None;
     let mut choices = Vec::new();
     for (index, record) in &own {
-        lines.push(text!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, &names)));
-        lines.extend(finding_of(&record.body).map(|finding| text!("    {}", sentences::evidence(finding))));
+        lines.push(text!(
+            "  {} {} (record {index})",
+            utc_text(record.wall_ms),
+            summary(record, &names)
+        ));
+        lines.extend(
+            finding_of(&record.body).map(|finding| text!("    {}", sentences::evidence(finding))),
+        );
         match &record.body {
             Body::Decided(decided) => decision = Some(decided),
             Body::Outcome(outcome) => {
                 lines.extend(stage_lines(outcome, decision).into_iter().map(Text::from));
-                lines.extend(outcome_lines(outcome, &names).into_iter().map(|line| text!("  {line}")));
-                choices.extend(decision.iter().flat_map(|decision| &decision.plan).flat_map(|plan| &plan.choices));
+                lines.extend(
+                    outcome_lines(outcome, &names)
+                        .into_iter()
+                        .map(|line| text!("  {line}")),
+                );
+                choices.extend(
+                    decision
+                        .iter()
+                        .flat_map(|decision| &decision.plan)
+                        .flat_map(|plan| &plan.choices),
+                );
             }
             _ => {}
         }
     }
     if !choices.is_empty() {
         lines.push("  New leaders (lower scores are better)".into());
-        let shown = choices.iter().take(TIMELINE_CHOICES_MAX).flat_map(|choice| choice_lines(choice, &names));
+        let shown = choices
+            .iter()
+            .take(TIMELINE_CHOICES_MAX)
+            .flat_map(|choice| choice_lines(choice, &names));
         lines.extend(shown.map(|line| text!("  {line}")));
     }
     if TIMELINE_CHOICES_MAX < choices.len() {
         let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
-        lines.push(text!("    and {more} of partitions: see `tanist audit show NUMBER` for the decision"));
+        lines.push(text!(
+            "    and {more} of partitions: see `tanist audit show NUMBER` for the decision"
+        ));
     }
     lines
 }
@@ -55,23 +83,43 @@ pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, R
 /// Says what was wrong, what Tanist did and how it ended.
 fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
     let bodies = || own.iter().rev().map(|(_, record)| &record.body);
-    let problem = bodies().find_map(finding_of).map(|finding| sentences::problem(finding.kind, finding.broker));
+    let problem = bodies()
+        .find_map(finding_of)
+        .map(|finding| sentences::problem(finding.kind, finding.broker));
     // The first plan that worked is the failover. Later plans complete it or return the leadership.
-    let outcomes =
-        own.iter().filter_map(|(_, record)| if let Body::Outcome(one) = &record.body { Some(one) } else { None });
-    let outcome =
-        outcomes.clone().find(|outcome| outcome.status == OutcomeStatus::Done).or_else(|| outcomes.clone().next_back());
-    let decision =
-        || bodies().find_map(|body| if let Body::Decided(one) = body { Some(verdict_text(one, names)) } else { None });
+    let outcomes = own.iter().filter_map(|(_, record)| {
+        if let Body::Outcome(one) = &record.body {
+            Some(one)
+        } else {
+            None
+        }
+    });
+    let outcome = outcomes
+        .clone()
+        .find(|outcome| outcome.status == OutcomeStatus::Done)
+        .or_else(|| outcomes.clone().next_back());
+    let decision = || {
+        bodies().find_map(|body| {
+            if let Body::Decided(one) = body {
+                Some(verdict_text(one, names))
+            } else {
+                None
+            }
+        })
+    };
     let end = bodies().find_map(|body| match body {
         Body::IncidentClosed { resolution } => Some(sentences::resolution(*resolution)),
         _ => None,
     });
-    let joint = own.iter().find(|(_, record)| matches!(record.body, Body::FailedOverTogether(_)));
+    let joint = own
+        .iter()
+        .find(|(_, record)| matches!(record.body, Body::FailedOverTogether(_)));
     let joint = joint.map(|(_, record)| summary(record, names).plain());
     let parts = [
         problem,
-        joint.or(outcome.map(|outcome| outcome_text(outcome, is_planned(own, outcome)))).or_else(decision),
+        joint
+            .or(outcome.map(|outcome| outcome_text(outcome, is_planned(own, outcome))))
+            .or_else(decision),
         Some(end.unwrap_or("the incident is still open").to_owned()),
     ];
     join_sentences(parts.into_iter().flatten())
@@ -82,26 +130,32 @@ fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
         DecidedAction::Act { .. } => "Tanist is acting".to_owned(),
         DecidedAction::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
         DecidedAction::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
-        DecidedAction::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names).plain()),
+        DecidedAction::DoNothing(why) => format!(
+            "Tanist did not act: {}",
+            sentences::inaction(why, names).plain()
+        ),
     }
 }
 
 /// Returns whether people or a failback wanted the plan, so that no failure preceded it.
 fn is_planned(own: &[&(RecordIndex, Record)], outcome: &Outcome) -> bool {
     own.iter().any(|(_, record)| match &record.body {
-        Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => decision
-            .plan
-            .as_ref()
-            .is_some_and(|plan| plan.isolated_broker().is_some() || !matches!(plan.origin, Origin::Finding { .. })),
+        Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
+            decision.plan.as_ref().is_some_and(|plan| {
+                plan.isolated_broker().is_some() || !matches!(plan.origin, Origin::Finding { .. })
+            })
+        }
         _ => false,
     })
 }
 
 fn outcome_text(outcome: &Outcome, is_planned: bool) -> String {
-    let verified = outcome
-        .timeline
-        .iter()
-        .filter(|entry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
+    let verified = outcome.timeline.iter().filter(|entry| {
+        matches!(
+            entry.stage,
+            FailoverStage::Verified | FailoverStage::VerifiedByOne
+        )
+    });
     match (outcome.status, verified.map(|entry| entry.after_us).min()) {
         (OutcomeStatus::Done, _) if is_planned => "Tanist's plan was carried out".to_owned(),
         (OutcomeStatus::Done, Some(after_us)) => format!(
@@ -117,11 +171,19 @@ fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     let mut entries = outcome.timeline.clone();
     // No failure precedes a failback, or a plan that a person has asked for.
     if decision.is_some_and(|decision| decision.finding.is_none()) {
-        entries.retain(|entry| !matches!(entry.stage, FailoverStage::Suspected | FailoverStage::Confirmed));
+        entries.retain(|entry| {
+            !matches!(
+                entry.stage,
+                FailoverStage::Suspected | FailoverStage::Confirmed
+            )
+        });
     }
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
     let line = |entry: &tanist_model::record::TimelineEntry| {
-        let after = format!("+{}", precise_duration_text(Duration::from_micros(entry.after_us)));
+        let after = format!(
+            "+{}",
+            precise_duration_text(Duration::from_micros(entry.after_us))
+        );
         format!("    {after:>9}  {}", stage_text(entry.stage, decision))
     };
     entries.iter().map(line).collect()
@@ -129,18 +191,29 @@ fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
 
 fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
     let action = |number: u16| {
-        let steps = decision.and_then(|decision| decision.plan.as_ref()).map(|plan| &plan.steps);
+        let steps = decision
+            .and_then(|decision| decision.plan.as_ref())
+            .map(|plan| &plan.steps);
         let step = steps.and_then(|steps| steps.iter().find(|step| step.number == number));
-        step.map(|step| format!(" ({})", sentences::action(&step.action))).unwrap_or_default()
+        step.map(|step| format!(" ({})", sentences::action(&step.action)))
+            .unwrap_or_default()
     };
-    let is_gray = decision.and_then(|decision| decision.finding.as_ref()).is_some_and(|finding| finding.kind.is_gray());
-    let isolates = decision.and_then(|decision| decision.plan.as_ref()?.isolated_broker()).is_some();
+    let is_gray = decision
+        .and_then(|decision| decision.finding.as_ref())
+        .is_some_and(|finding| finding.kind.is_gray());
+    let isolates = decision
+        .and_then(|decision| decision.plan.as_ref()?.isolated_broker())
+        .is_some();
     match stage {
         FailoverStage::Suspected if is_gray => "the first signs of the failure appear".to_owned(),
         FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),
         FailoverStage::Confirmed => {
-            let nodes = decision.and_then(|decision| decision.finding.as_ref()).map(sentences::unreachable_votes);
-            let nodes = nodes.filter(|nodes| !nodes.is_empty()).unwrap_or_else(|| "a majority".to_owned());
+            let nodes = decision
+                .and_then(|decision| decision.finding.as_ref())
+                .map(sentences::unreachable_votes);
+            let nodes = nodes
+                .filter(|nodes| !nodes.is_empty())
+                .unwrap_or_else(|| "a majority".to_owned());
             format!("{nodes} confirm the failure; the plan is ready")
         }
         FailoverStage::Committed => "two nodes have stored the plan".to_owned(),

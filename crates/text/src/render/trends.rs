@@ -20,7 +20,9 @@ pub fn title(measure: Measure) -> &'static str {
 
 /// Returns a value with its unit.
 pub fn value_text(measure: Measure, value: Option<u32>) -> String {
-    let Some(value) = value.map(u64::from) else { return "not known".to_owned() };
+    let Some(value) = value.map(u64::from) else {
+        return "not known".to_owned();
+    };
     match measure {
         Measure::LagSeconds | Measure::ReplicaLagSeconds => coarse_time(Duration::from_secs(value)),
         Measure::UnreadRecords | Measure::Leaders => value.to_string(),
@@ -32,11 +34,20 @@ pub fn value_text(measure: Measure, value: Option<u32>) -> String {
 
 /// Says in one sentence what a chart shows.
 pub fn summary(trend: &Trend) -> String {
-    let [now, highest] = [trend.now(), trend.highest()].map(|value| value_text(trend.measure, value));
-    format!("{}, {}: now {now}, highest {highest}.", title(trend.measure), escape(&trend.of))
+    let [now, highest] =
+        [trend.now(), trend.highest()].map(|value| value_text(trend.measure, value));
+    format!(
+        "{}, {}: now {now}, highest {highest}.",
+        title(trend.measure),
+        escape(&trend.of)
+    )
 }
 
 /// Returns the hour and the minute in UTC.
 pub fn minute_text(wall_ms: u64) -> String {
-    utc_minute_text(wall_ms).rsplit(' ').next().unwrap_or_default().to_owned()
+    utc_minute_text(wall_ms)
+        .rsplit(' ')
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }

@@ -1,4 +1,5 @@
-//! `tanist whatif`: what a failure would do to the cluster, with Tanist and without it. The web page shows the same sentences.
+//! `tanist whatif`: what a failure would do to the cluster, with Tanist and without it. The web
+//! page shows the same sentences.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -6,16 +7,16 @@ use std::collections::BTreeSet;
 use tanist_model::checkup::{BrokerFailure, Outlook};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::dry_run::{
-    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, DecisionSummary, ForecastBasis, LeaderLoad,
-    NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, DecisionSummary, ForecastBasis,
+    LeaderLoad, NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
 };
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, TopicCounts};
 use tanist_model::record::Inaction;
 
 use super::doctor::outage_text;
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, utc_seconds,
-    wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, table,
+    table_text, utc_seconds, wrap,
 };
 use super::plans::plan_lines;
 use super::risks::{partitions, stopped_text, targets_text, total};
@@ -29,10 +30,23 @@ const ROWS_MAX: usize = 20;
 const DECISIONS_MAX: usize = 6;
 
 pub const COMPARISON_HEAD: [&str; 3] = ["", "Kafka alone", "With Tanist"];
-pub const LEADERS_HEAD: [&str; 5] = ["Partitions", "Now", "Kafka alone", "With Tanist", "Scores (lower is better)"];
+pub const LEADERS_HEAD: [&str; 5] = [
+    "Partitions",
+    "Now",
+    "Kafka alone",
+    "With Tanist",
+    "Scores (lower is better)",
+];
 pub const STOPPED_HEAD: [&str; 3] = ["Topic", "Without leader", "Refuse acks=all"];
-pub const FAILURES_HEAD: [&str; 7] =
-    ["Fails", "Without leader", "Refuse acks=all", "Leaders", "Kafka alone", "With Tanist", "Tanist"];
+pub const FAILURES_HEAD: [&str; 7] = [
+    "Fails",
+    "Without leader",
+    "Refuse acks=all",
+    "Leaders",
+    "Kafka alone",
+    "With Tanist",
+    "Tanist",
+];
 
 pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
     let mut text = wrap(&headline(view), style);
@@ -43,40 +57,77 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
     text += &rows_text(&COMPARISON_HEAD, comparison_rows(view), style);
     text += &rows_text(&STOPPED_HEAD, stopped_rows(view.expected()), style);
     text += "\nWhat Tanist decides\n";
-    text.extend(decision_lines(view).iter().map(|line| wrap(&text!("  {}", line), style)));
+    text.extend(
+        decision_lines(view)
+            .iter()
+            .map(|line| wrap(&text!("  {}", line), style)),
+    );
     text += &rows_text(&LEADERS_HEAD, leader_rows(view), style);
-    text += &rows_text(&["Broker", "Rack", "Leads now", "Kafka alone", "With Tanist"], broker_rows(view), style);
-    if view.brokers.iter().any(|broker| 0 < broker.now.partitions && broker.now.bytes_in_per_s.is_none()) {
+    text += &rows_text(
+        &["Broker", "Rack", "Leads now", "Kafka alone", "With Tanist"],
+        broker_rows(view),
+        style,
+    );
+    if view
+        .brokers
+        .iter()
+        .any(|broker| 0 < broker.now.partitions && broker.now.bytes_in_per_s.is_none())
+    {
         text += "The traffic is not known yet: Tanist measures it during its first minute.\n";
     }
     let names = TopicNames::from_map(&view.topics);
-    for (broker, plan) in view.decisions.iter().filter_map(|decision| Some((decision.broker, decision.plan.as_ref()?)))
+    for (broker, plan) in view
+        .decisions
+        .iter()
+        .filter_map(|decision| Some((decision.broker, decision.plan.as_ref()?)))
     {
         text += &format!("\nThe plan for {broker}\n");
-        text.extend(plan_lines(plan, &names).iter().map(|line| wrap(line, style)));
+        text.extend(
+            plan_lines(plan, &names)
+                .iter()
+                .map(|line| wrap(line, style)),
+        );
     }
     text + "\n" + &wrap(&basis_text(&view.basis), style)
 }
 
 pub(super) fn single_failures(view: &SingleFailuresView, style: Style) -> Text {
     let mut text = wrap(&failures_headline(view), style);
-    text.extend(basis_warnings(&view.basis).iter().map(|line| wrap(line, style)));
+    text.extend(
+        basis_warnings(&view.basis)
+            .iter()
+            .map(|line| wrap(line, style)),
+    );
     let mut rows = table(style, &FAILURES_HEAD);
     rows.add_rows(view.failures.iter().map(failure_row));
     text += &format!("\n{}\n", table_text(&rows));
     if let Some(worst) = view.failures.first() {
-        let question = WhatIf { failed: [worst.failed.clone()].into(), fault: view.fault, ..WhatIf::default() };
-        text += &wrap(&text!("Details of the worst: {}", actions::what_if(question)), style);
+        let question = WhatIf {
+            failed: [worst.failed.clone()].into(),
+            fault: view.fault,
+            ..WhatIf::default()
+        };
+        text += &wrap(
+            &text!("Details of the worst: {}", actions::what_if(question)),
+            style,
+        );
     }
     text + &wrap(&basis_text(&view.basis), style)
 }
 
 /// Returns an empty line and a table. Returns nothing if there are no rows.
-fn rows_text<const COLUMNS: usize>(head: &[&str; COLUMNS], rows: Vec<[String; COLUMNS]>, style: Style) -> String {
+fn rows_text<const COLUMNS: usize>(
+    head: &[&str; COLUMNS],
+    rows: Vec<[String; COLUMNS]>,
+    style: Style,
+) -> String {
     let more = match rows.len() {
         0 => return String::new(),
         1..=ROWS_MAX => String::new(),
-        all => format!("and {} more (to see them: -o json)\n", all.saturating_sub(ROWS_MAX)),
+        all => format!(
+            "and {} more (to see them: -o json)\n",
+            all.saturating_sub(ROWS_MAX)
+        ),
     };
     let mut listed = table(style, head);
     listed.add_rows(rows.into_iter().take(ROWS_MAX));
@@ -96,22 +147,35 @@ fn fault_verbs(fault: BrokerFailure) -> [&'static str; 2] {
         BrokerFailure::Hang => ["hangs or loses power", "hang or lose power"],
         BrokerFailure::ClientsCutOff => ["is cut off from clients", "are cut off from clients"],
         BrokerFailure::DiskStalled => ["has a disk that hangs", "have disks that hang"],
-        BrokerFailure::FollowersCutOff => ["is cut off from followers", "are cut off from followers"],
+        BrokerFailure::FollowersCutOff => {
+            ["is cut off from followers", "are cut off from followers"]
+        }
     }
 }
 
 /// Names a failure: "b1 fails", "b1 and rack a hang".
 pub fn failure_text(failed: &BTreeSet<FailureTarget>, fault: BrokerFailure) -> String {
     let [one, several] = fault_verbs(fault);
-    format!("{} {}", targets_text(failed), if failed.len() == 1 { one } else { several })
+    format!(
+        "{} {}",
+        targets_text(failed),
+        if failed.len() == 1 { one } else { several }
+    )
 }
 
 /// Says in one sentence what stops if no person does anything.
 pub fn headline(view: &WhatIfView) -> String {
     let expected = view.expected();
     if view.decisions.is_empty() {
-        let (is, it) = if expected.failed.len() == 1 { ("is", "it") } else { ("are", "them") };
-        return format!("{} {is} already down, so nothing else stops because of {it}.", targets_text(&expected.failed));
+        let (is, it) = if expected.failed.len() == 1 {
+            ("is", "it")
+        } else {
+            ("are", "them")
+        };
+        return format!(
+            "{} {is} already down, so nothing else stops because of {it}.",
+            targets_text(&expected.failed)
+        );
     }
     let nothing = match (view.basis.unknown.is_empty(), view.basis.stopped.is_empty()) {
         (false, _) => "it is not known whether topics stop",
@@ -119,7 +183,10 @@ pub fn headline(view: &WhatIfView) -> String {
         (true, true) => "no topic stops",
     };
     let result = stopped_text(expected).unwrap_or_else(|| nothing.to_owned());
-    format!("If {} now, {result}.", failure_text(&expected.failed, view.fault))
+    format!(
+        "If {} now, {result}.",
+        failure_text(&expected.failed, view.fault)
+    )
 }
 
 /// Returns the sentences that follow the headline.
@@ -129,39 +196,63 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     match view.controllers {
         ControllersAfter::KeepMajority => {}
         ControllersAfter::ElectAnother => lines.push(
-            "Kafka's active controller fails too. The others first elect a new one, which adds some seconds to these times.".into(),
+            "Kafka's active controller fails too. The others first elect a new one, which adds \
+             some seconds to these times."
+                .into(),
         ),
         ControllersAfter::LoseMajority => lines.push(
-            "Kafka's controllers run on these brokers, and lose their majority. Neither Kafka nor Tanist can then elect a leader."
+            "Kafka's controllers run on these brokers, and lose their majority. Neither Kafka \
+             nor Tanist can then elect a leader."
                 .into(),
         ),
         ControllersAfter::RacksUnknown => lines.push(
-            "This assumes that most of Kafka's controllers and most of Tanist's nodes are in other racks.".into(),
+            "This assumes that most of Kafka's controllers and most of Tanist's nodes are in \
+             other racks."
+                .into(),
         ),
     }
     lines.extend(view.isolates_after.map(|after| {
         text!(
-            "After {}, Tanist runs isolate.command to free connected clients. That cannot be undone.",
+            "After {}, Tanist runs isolate.command to free connected clients. That cannot be \
+             undone.",
             duration_text(after)
         )
     }));
     lines.extend(about_fault(view));
     if 0 < view.unread_replicas {
         lines.push(text!(
-            "The leaders are not certain, because Tanist has not read the log ends of {} yet. Ask again in a few seconds.",
+            "The leaders are not certain, because Tanist has not read the log ends of {} yet. \
+             Ask again in a few seconds.",
             count_text(view.unread_replicas, "new replica")
         ));
     }
-    let FailureForecast { relieved, at_min_isr, .. } = view.expected();
+    let FailureForecast {
+        relieved,
+        at_min_isr,
+        ..
+    } = view.expected();
     if !relieved.is_empty() {
-        let (accept, them) = if total(relieved) == 1 { ("accepts", "it") } else { ("accept", "them") };
-        lines.push(text!("{} {accept} writes again then, because other brokers lead {them}.", partitions(relieved)));
+        let (accept, them) = if total(relieved) == 1 {
+            ("accepts", "it")
+        } else {
+            ("accept", "them")
+        };
+        lines.push(text!(
+            "{} {accept} writes again then, because other brokers lead {them}.",
+            partitions(relieved)
+        ));
     }
     if !at_min_isr.is_empty() {
-        lines.push(text!("One more failure would then stop writes to {}.", partitions(at_min_isr)));
+        lines.push(text!(
+            "One more failure would then stop writes to {}.",
+            partitions(at_min_isr)
+        ));
     }
     if view.with_tanist.stops_writes() && view.fault.stops_process() {
-        lines.push(text!("To see why these topics stop, and how to prevent it: {}", actions::risks()));
+        lines.push(text!(
+            "To see why these topics stop, and how to prevent it: {}",
+            actions::risks()
+        ));
     }
     lines
 }
@@ -171,37 +262,68 @@ fn about_fault(view: &WhatIfView) -> Option<Text> {
     let failed = &view.expected().failed;
     match view.fault {
         _ if view.outage.is_none() => None,
-        BrokerFailure::Crash if failed.iter().any(|target| matches!(target, FailureTarget::Rack(_))) => {
-            let silent = WhatIf { failed: failed.clone(), fault: BrokerFailure::Hang, ..WhatIf::default() };
-            Some(text!("If it loses its power or network, clients wait longer: see `{}`.", actions::what_if(silent)))
+        BrokerFailure::Crash
+            if failed
+                .iter()
+                .any(|target| matches!(target, FailureTarget::Rack(_))) =>
+        {
+            let silent = WhatIf {
+                failed: failed.clone(),
+                fault: BrokerFailure::Hang,
+                ..WhatIf::default()
+            };
+            Some(text!(
+                "If it loses its power or network, clients wait longer: see `{}`.",
+                actions::what_if(silent)
+            ))
         }
-        BrokerFailure::ClientsCutOff => {
-            Some("This assumes that Tanist cannot connect either. If it can, its plan waits for an approval.".into())
+        BrokerFailure::ClientsCutOff => Some(
+            "This assumes that Tanist cannot connect either. If it can, its plan waits for \
+             an approval."
+                .into(),
+        ),
+        BrokerFailure::DiskStalled => {
+            Some("Tanist sees a disk that hangs only while clients write to it.".into())
         }
-        BrokerFailure::DiskStalled => Some("Tanist sees a disk that hangs only while clients write to it.".into()),
         BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::FollowersCutOff => None,
     }
 }
 
 /// Says how long clients wait, and who ends that.
 fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
-    let others = if view.with_tanist.stops_writes() { "the other writes" } else { "writes" };
-    let (alone, with_tanist) = (outage_text(outage.without_tanist), outage_text(outage.acks_all));
+    let others = if view.with_tanist.stops_writes() {
+        "the other writes"
+    } else {
+        "writes"
+    };
+    let (alone, with_tanist) = (
+        outage_text(outage.without_tanist),
+        outage_text(outage.acks_all),
+    );
     let kafka = match outage.without_tanist.time() {
-        Some(_) if view.fault.stops_process() => format!("Kafka replaces the leaders after {alone}"),
+        Some(_) if view.fault.stops_process() => {
+            format!("Kafka replaces the leaders after {alone}")
+        }
         Some(_) => format!("Kafka shrinks the ISRs after {alone}"),
         None => "Kafka does not notice this failure".to_owned(),
     };
     Some(match view.reaction()? {
         ActionSummary::Acts => {
-            text!("Tanist acts by itself, and {others} work again after {with_tanist}. Without it, {kafka}.")
+            text!(
+                "Tanist acts by itself, and {others} work again after {with_tanist}. Without it, \
+                 {kafka}."
+            )
         }
-        ActionSummary::AsksForApproval => text!("Tanist's plan waits for an approval, and {kafka}."),
+        ActionSummary::AsksForApproval => {
+            text!("Tanist's plan waits for an approval, and {kafka}.")
+        }
         ActionSummary::OnlyRecords => text!(
-            "The mode is observe, so Tanist only records its plan, and {kafka}. With that plan, {others} would work again after \
-             {with_tanist}."
+            "The mode is observe, so Tanist only records its plan, and {kafka}. With that plan, \
+             {others} would work again after {with_tanist}."
         ),
-        ActionSummary::DoesNotAct(_) | ActionSummary::DoesNotNotice => text!("Tanist does not act, and {kafka}."),
+        ActionSummary::DoesNotAct(_) | ActionSummary::DoesNotNotice => {
+            text!("Tanist does not act, and {kafka}.")
+        }
     })
 }
 
@@ -209,23 +331,36 @@ fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
 pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
     let unknown = basis.unknown.iter().map(|fact| match fact {
         UnknownFact::Metadata => {
-            text!("Tanist cannot read Kafka's metadata, so this answer is old: see `{}`.", actions::status())
+            text!(
+                "Tanist cannot read Kafka's metadata, so this answer is old: see `{}`.",
+                actions::status()
+            )
         }
         UnknownFact::MinIsr => {
-            "Tanist does not know min.insync.replicas of all topics, so more can stop. It needs the right \
-                                DescribeConfigs, and up to 30 s for a new topic."
+            "Tanist does not know min.insync.replicas of all topics, so more can stop. It needs \
+             the right DescribeConfigs, and up to 30 s for a new topic."
                 .to_text()
         }
     });
-    let accept = if total(&basis.stopped) == 1 { "accepts" } else { "accept" };
-    let stopped = (!basis.stopped.is_empty())
-        .then(|| text!("{} {accept} no writes already: see `{}`.", partitions(&basis.stopped), actions::status()));
+    let accept = if total(&basis.stopped) == 1 {
+        "accepts"
+    } else {
+        "accept"
+    };
+    let stopped = (!basis.stopped.is_empty()).then(|| {
+        text!(
+            "{} {accept} no writes already: see `{}`.",
+            partitions(&basis.stopped),
+            actions::status()
+        )
+    });
     unknown.chain(stopped).collect()
 }
 
 pub fn basis_text(basis: &ForecastBasis) -> String {
     format!(
-        "This is a dry run on the cluster as it was at {} UTC. It has changed nothing. Times are estimates.",
+        "This is a dry run on the cluster as it was at {} UTC. It has changed nothing. Times are \
+         estimates.",
         utc_seconds(basis.wall_ms)
     )
 }
@@ -237,37 +372,70 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
         [&view.kafka_alone, &view.with_tanist].map(|forecast| total(of(forecast)).to_string())
     };
     let most = |of: fn(&BrokerForecast) -> LeaderLoad| {
-        view.brokers.iter().map(|broker| of(broker).partitions).max().unwrap_or_default().to_string()
+        view.brokers
+            .iter()
+            .map(|broker| of(broker).partitions)
+            .max()
+            .unwrap_or_default()
+            .to_string()
     };
     let mut rows = Vec::new();
     if let Some(outage) = view.outage {
-        rows.push(row("Writes with acks=all wait", [outage.without_tanist, outage.acks_all].map(outage_text)));
-        if view.fault.stops_process() && outage.acks_all == outage.without_tanist && outage.others != outage.acks_all {
-            rows.push(row("Reads and acks=1 wait", [outage.without_tanist, outage.others].map(outage_text)));
+        rows.push(row(
+            "Writes with acks=all wait",
+            [outage.without_tanist, outage.acks_all].map(outage_text),
+        ));
+        if view.fault.stops_process()
+            && outage.acks_all == outage.without_tanist
+            && outage.others != outage.acks_all
+        {
+            rows.push(row(
+                "Reads and acks=1 wait",
+                [outage.without_tanist, outage.others].map(outage_text),
+            ));
         }
         if outage.connected != outage.acks_all && 0 < view.leaders_lost() {
             let times = [outage.connected_without_tanist(), outage.connected];
             rows.push(row("Connected producers wait", times.map(outage_text)));
         }
     }
-    rows.push(row("Partitions without a leader", count(|forecast| &forecast.offline)));
-    rows.push(row("Partitions that refuse acks=all", count(|forecast| &forecast.under_min_isr)));
+    rows.push(row(
+        "Partitions without a leader",
+        count(|forecast| &forecast.offline),
+    ));
+    rows.push(row(
+        "Partitions that refuse acks=all",
+        count(|forecast| &forecast.under_min_isr),
+    ));
     rows.push(row(
         "Most leaders on one broker",
-        [most(|broker| broker.kafka_alone), most(|broker| broker.with_tanist)],
+        [
+            most(|broker| broker.kafka_alone),
+            most(|broker| broker.with_tanist),
+        ],
     ));
     rows
 }
 
 /// Returns the rows below [`STOPPED_HEAD`], the topics with the most partitions first.
-pub fn stopped_rows(FailureForecast { offline, under_min_isr, .. }: &FailureForecast) -> Vec<[String; 3]> {
+pub fn stopped_rows(
+    FailureForecast {
+        offline,
+        under_min_isr,
+        ..
+    }: &FailureForecast,
+) -> Vec<[String; 3]> {
     let count = |counts: &TopicCounts, topic: &String| counts.get(topic).copied().unwrap_or(0);
     let topics: BTreeSet<&String> = offline.keys().chain(under_min_isr.keys()).collect();
-    let mut rows: Vec<_> =
-        topics.into_iter().map(|topic| (topic, count(offline, topic), count(under_min_isr, topic))).collect();
+    let mut rows: Vec<_> = topics
+        .into_iter()
+        .map(|topic| (topic, count(offline, topic), count(under_min_isr, topic)))
+        .collect();
     rows.sort_by_key(|(topic, offline, refusing)| (Reverse((*offline, *refusing)), *topic));
     rows.into_iter()
-        .map(|(topic, offline, refusing)| [escape(topic), offline.to_string(), refusing.to_string()])
+        .map(|(topic, offline, refusing)| {
+            [escape(topic), offline.to_string(), refusing.to_string()]
+        })
         .collect()
 }
 
@@ -277,18 +445,37 @@ pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
     let mut lines = Vec::new();
     // The brokers of a rack share a plan, or the reason why the guard holds theirs back.
     let groups = view.decisions.chunk_by(|one, next| {
-        let has_own_plan = one.conclusion.reaction.has_plan_to_run() && one.conclusion.plan != next.conclusion.plan;
+        let has_own_plan = one.conclusion.reaction.has_plan_to_run()
+            && one.conclusion.plan != next.conclusion.plan;
         !has_own_plan && one.conclusion.reaction == next.conclusion.reaction
     });
     for group in groups.clone().take(DECISIONS_MAX) {
         let Some(first) = group.first() else { continue };
         let brokers = join_and(group.iter().map(|decision| decision.broker));
-        lines.push(text!("{brokers}: {}.", conclusion_text(&first.conclusion, &names)));
-        lines.extend(first.left_in_isr.chunks(1).map(|left| text!("{brokers}: {}.", fast_failover::left_in_isr(left))));
+        lines.push(text!(
+            "{brokers}: {}.",
+            conclusion_text(&first.conclusion, &names)
+        ));
+        lines.extend(
+            first
+                .left_in_isr
+                .chunks(1)
+                .map(|left| text!("{brokers}: {}.", fast_failover::left_in_isr(left))),
+        );
     }
     let more: usize = groups.skip(DECISIONS_MAX).map(<[_]>::len).sum();
-    lines.extend((0 < more).then(|| text!("The decisions about {} follow.", count_text(more, "more broker"))));
-    lines.extend(view.review.iter().flat_map(|review| review_lines(review)).map(Text::from));
+    lines.extend((0 < more).then(|| {
+        text!(
+            "The decisions about {} follow.",
+            count_text(more, "more broker")
+        )
+    }));
+    lines.extend(
+        view.review
+            .iter()
+            .flat_map(|review| review_lines(review))
+            .map(Text::from),
+    );
     lines
 }
 
@@ -299,7 +486,9 @@ pub(super) fn conclusion_text(conclusion: &DecisionSummary, names: &TopicNames) 
         ActionSummary::Acts => text!("Tanist acts: {steps}"),
         ActionSummary::AsksForApproval => text!("Tanist asks for an approval: {steps}"),
         ActionSummary::OnlyRecords => text!("Tanist only records this plan: {steps}"),
-        ActionSummary::DoesNotAct(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
+        ActionSummary::DoesNotAct(why) => {
+            text!("Tanist does not act: {}", sentences::inaction(why, names))
+        }
         ActionSummary::DoesNotNotice => {
             text!("Tanist does not notice the failure: too few of its nodes can check the broker")
         }
@@ -314,23 +503,45 @@ pub(super) fn leader_text(leader: Option<BrokerId>) -> String {
 pub fn leader_rows(view: &WhatIfView) -> Vec<[String; 5]> {
     let names = TopicNames::from_map(&view.topics);
     let row = |leaders: &NewLeaders| {
-        let scores = join_commas(leaders.scores.iter().map(|(broker, score)| format!("{broker}: {score}")));
-        let [now, alone, with_tanist] = [Some(leaders.now), leaders.kafka_alone, leaders.with_tanist].map(leader_text);
-        [names.partitions(&leaders.partitions), now, alone, with_tanist, scores]
+        let scores = join_commas(
+            leaders
+                .scores
+                .iter()
+                .map(|(broker, score)| format!("{broker}: {score}")),
+        );
+        let [now, alone, with_tanist] =
+            [Some(leaders.now), leaders.kafka_alone, leaders.with_tanist].map(leader_text);
+        [
+            names.partitions(&leaders.partitions),
+            now,
+            alone,
+            with_tanist,
+            scores,
+        ]
     };
     view.leaders.iter().map(row).collect()
 }
 
 /// Lists the brokers whose load changes: first those that fail, then those that lead most.
 fn broker_rows(view: &WhatIfView) -> Vec<[String; 5]> {
-    let changes = |broker: &&BrokerForecast| broker.now != broker.kafka_alone || broker.now != broker.with_tanist;
+    let changes = |broker: &&BrokerForecast| {
+        broker.now != broker.kafka_alone || broker.now != broker.with_tanist
+    };
     let mut brokers: Vec<&BrokerForecast> = view.brokers.iter().filter(changes).collect();
     brokers.sort_by_key(|broker| {
-        (broker.fate == BrokerFate::Works, Reverse(broker.with_tanist.partitions), broker.broker)
+        (
+            broker.fate == BrokerFate::Works,
+            Reverse(broker.with_tanist.partitions),
+            broker.broker,
+        )
     });
     let row = |broker: &BrokerForecast| {
-        let rack = broker.rack.as_ref().map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
-        let [now, alone, with_tanist] = [broker.now, broker.kafka_alone, broker.with_tanist].map(load_text);
+        let rack = broker
+            .rack
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
+        let [now, alone, with_tanist] =
+            [broker.now, broker.kafka_alone, broker.with_tanist].map(load_text);
         [broker.broker.to_string(), rack, now, alone, with_tanist]
     };
     brokers.into_iter().map(row).collect()
@@ -339,13 +550,19 @@ fn broker_rows(view: &WhatIfView) -> Vec<[String; 5]> {
 /// Returns the number of partitions, and what clients write to them: "12 (3.4 MB/s)".
 fn load_text(load: LeaderLoad) -> String {
     match load.bytes_in_per_s {
-        Some(bytes) if 0 < load.partitions => format!("{} ({}/s)", load.partitions, bytes_text(bytes)),
+        Some(bytes) if 0 < load.partitions => {
+            format!("{} ({}/s)", load.partitions, bytes_text(bytes))
+        }
         Some(_) | None => load.partitions.to_string(),
     }
 }
 
 pub fn failures_headline(view: &SingleFailuresView) -> String {
-    let stopping = view.failures.iter().filter(|failure| failure.stops_writes()).count();
+    let stopping = view
+        .failures
+        .iter()
+        .filter(|failure| failure.stops_writes())
+        .count();
     let happens = fault_text(view.fault);
     match view.failures.first() {
         Some(worst) if 0 < stopping => format!(
@@ -363,7 +580,12 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
 
 /// Returns a row below [`FAILURES_HEAD`].
 pub fn failure_row(failure: &SingleFailure) -> [String; 7] {
-    let wait = |of: fn(Outlook) -> _| failure.outage.map(of).map_or_else(|| "-".to_owned(), outage_text);
+    let wait = |of: fn(Outlook) -> _| {
+        failure
+            .outage
+            .map(of)
+            .map_or_else(|| "-".to_owned(), outage_text)
+    };
     let reaction = match &failure.reaction {
         Some(ActionSummary::Acts) => "acts",
         Some(ActionSummary::AsksForApproval) => "asks for approval",

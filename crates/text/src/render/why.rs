@@ -1,4 +1,5 @@
-//! `tanist why`: answers questions from the audit log alone and names the records. Times are in UTC.
+//! `tanist why`: answers questions from the audit log alone and names the records. Times are in
+//! UTC.
 
 mod at_time;
 mod choice;
@@ -92,30 +93,59 @@ pub fn why(
     read: ReadFrom,
     session_timeout: Duration,
 ) -> Explanation {
-    let moment = question.moment.and_then(|moment| resolve_moment(moment, records));
-    let mut reply = ExplanationDraft { detail: question.detail, session_timeout, ..ExplanationDraft::default() };
+    let moment = question
+        .moment
+        .and_then(|moment| resolve_moment(moment, records));
+    let mut reply = ExplanationDraft {
+        detail: question.detail,
+        session_timeout,
+        ..ExplanationDraft::default()
+    };
     match (question, moment) {
-        (WhyQuestion { moment: Some(asked), .. }, None) => {
-            reply.add_line(format!("no record is from {asked} UTC or earlier"))
-        }
+        (
+            WhyQuestion {
+                moment: Some(asked),
+                ..
+            },
+            None,
+        ) => reply.add_line(format!("no record is from {asked} UTC or earlier")),
         // A question about a subject at a time: ignore everything that was recorded later.
-        (_, Some(at)) if question.partition.is_some() || question.broker.is_some() || question.incident.is_some() => {
+        (_, Some(at))
+            if question.partition.is_some()
+                || question.broker.is_some()
+                || question.incident.is_some() =>
+        {
             let until = at.saturating_add(MINUTE_MS);
-            let then: Vec<_> = records.iter().filter(|(_, record)| record.wall_ms < until).cloned().collect();
+            let then: Vec<_> = records
+                .iter()
+                .filter(|(_, record)| record.wall_ms < until)
+                .cloned()
+                .collect();
             explain_subject(question, &then, &mut reply);
         }
         (_, Some(at)) => at_time::explain(at, records, read, &mut reply),
         (_, None) => explain_subject(question, records, &mut reply),
     }
     if let (true, Some(first)) = (reply.cites.is_empty(), read.first_if_partial()) {
-        reply.add_detail(format!("Tanist searched records before {first} only through their indexes"));
+        reply.add_detail(format!(
+            "Tanist searched records before {first} only through their indexes"
+        ));
     }
-    let found = if reply.cites.is_empty() { AnswerFound::No } else { AnswerFound::Yes };
+    let found = if reply.cites.is_empty() {
+        AnswerFound::No
+    } else {
+        AnswerFound::Yes
+    };
     if reply.detail == Detail::Short && SHORT_LINES_MAX < reply.lines.len() {
         reply.lines.truncate(SHORT_LINES_MAX);
         reply.has_details = true;
     }
-    let ExplanationDraft { lines, cites, has_details, .. } = reply;
+    let ExplanationDraft {
+        lines,
+        cites,
+        has_details,
+        ..
+    } = reply;
     let (lines, actions) = Text::to_lines(&lines);
     Explanation {
         question: question.to_string(),
@@ -128,7 +158,11 @@ pub fn why(
 }
 
 /// Answers a question about a partition, an incident or a broker.
-fn explain_subject(question: &WhyQuestion, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+fn explain_subject(
+    question: &WhyQuestion,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
     if let Some(partition) = &question.partition {
         return choice::explain(partition, question, records, reply);
     }
@@ -142,7 +176,11 @@ fn explain_subject(question: &WhyQuestion, records: &[(RecordIndex, Record)], re
     }
 }
 
-fn explain_incident(incident: IncidentId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+fn explain_incident(
+    incident: IncidentId,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
     let lines = match reply.detail {
         Detail::Full => incident_timeline(incident, records),
         Detail::Short => story(incident, records, reply.session_timeout),
@@ -152,12 +190,18 @@ fn explain_incident(incident: IncidentId, records: &[(RecordIndex, Record)], rep
     }
     reply.has_details |= reply.detail == Detail::Short;
     lines.into_iter().for_each(|line| reply.add_line(line));
-    let own = records.iter().filter(|(_, record)| record.incident == Some(incident));
+    let own = records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(incident));
     own.for_each(|(index, _)| reply.cite(*index));
 }
 
 /// Explains the newest incidents of a broker, newest first.
-fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+fn explain_broker(
+    broker: BrokerId,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
     let incidents: BTreeSet<IncidentId> = records
         .iter()
         .filter(|(_, record)| mentions_broker(record, broker))
@@ -167,18 +211,28 @@ fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &m
         return reply.add_line(format!("no record is about {broker}"));
     }
     let mut newest_first = incidents.iter().rev().take(SHOWN_INCIDENTS_MAX);
-    newest_first.by_ref().take(1).for_each(|incident| explain_incident(*incident, records, reply));
+    newest_first
+        .by_ref()
+        .take(1)
+        .for_each(|incident| explain_incident(*incident, records, reply));
     for incident in newest_first {
         match reply.detail {
             Detail::Full => explain_incident(*incident, records, reply),
             // The first line names the cause and the time.
             Detail::Short => {
                 let story = story(*incident, records, reply.session_timeout);
-                story.into_iter().take(1).for_each(|line| reply.add_line(line));
+                story
+                    .into_iter()
+                    .take(1)
+                    .for_each(|line| reply.add_line(line));
             }
         }
     }
-    if let Some(older) = incidents.len().checked_sub(SHOWN_INCIDENTS_MAX).filter(|older| 0 < *older) {
+    if let Some(older) = incidents
+        .len()
+        .checked_sub(SHOWN_INCIDENTS_MAX)
+        .filter(|older| 0 < *older)
+    {
         reply.add_detail(text!(
             "{older} older incidents: see `{}`, then `{}`",
             actions::audit_list(),
@@ -191,14 +245,22 @@ fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &m
 fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
     match &record.body {
         Body::Decided(decision) => {
-            decision.finding.as_ref().is_some_and(|finding| finding.broker == broker)
-                || decision.plan.iter().flat_map(|plan| &plan.choices).any(|choice| choice.chosen == Some(broker))
+            decision
+                .finding
+                .as_ref()
+                .is_some_and(|finding| finding.broker == broker)
+                || decision
+                    .plan
+                    .iter()
+                    .flat_map(|plan| &plan.choices)
+                    .any(|choice| choice.chosen == Some(broker))
         }
         body => finding_of(body).is_some_and(|finding| finding.broker == broker),
     }
 }
 
-/// Returns the wall-clock time in milliseconds that a person means, or `None` if all records are newer.
+/// Returns the wall-clock time in milliseconds that a person means, or `None` if all records are
+/// newer.
 fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u64> {
     let newest = records.iter().map(|(_, record)| record.wall_ms).max()?;
     let oldest = records.iter().map(|(_, record)| record.wall_ms).min()?;
@@ -206,11 +268,14 @@ fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u
     (oldest <= at.saturating_add(MINUTE_MS)).then_some(at)
 }
 
-/// Returns the wall-clock time in milliseconds that a person means if the newest record is from `newest_ms`.
+/// Returns the wall-clock time in milliseconds that a person means if the newest record is from
+/// `newest_ms`.
 pub fn moment_ms(moment: Moment, newest_ms: u64) -> Option<u64> {
     match moment {
         Moment::DateTime(at) => utc_ms(at),
-        Moment::Ago(span) => Some(newest_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))),
+        Moment::Ago(span) => {
+            Some(newest_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+        }
         Moment::TimeOfDay(time) => {
             let last: Date = Timestamp::from_millisecond(i64::try_from(newest_ms).ok()?)
                 .ok()?
@@ -218,11 +283,21 @@ pub fn moment_ms(moment: Moment, newest_ms: u64) -> Option<u64> {
                 .date();
             // People mean the last time that it was this time of day: today, or else yesterday.
             let today = utc_ms(last.to_datetime(time))?;
-            if today <= newest_ms { Some(today) } else { utc_ms(last.yesterday().ok()?.to_datetime(time)) }
+            if today <= newest_ms {
+                Some(today)
+            } else {
+                utc_ms(last.yesterday().ok()?.to_datetime(time))
+            }
         }
     }
 }
 
 fn utc_ms(at: jiff::civil::DateTime) -> Option<u64> {
-    u64::try_from(at.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp().as_millisecond()).ok()
+    u64::try_from(
+        at.to_zoned_datetime(TimeZone::UTC)
+            .ok()?
+            .timestamp()
+            .as_millisecond(),
+    )
+    .ok()
 }

@@ -1,5 +1,5 @@
-//! Tests combined nodes: a fault of the process or disk affects both roles, and a fault of one listener affects only
-//! one.
+//! Tests combined nodes: a fault of the process or disk affects both roles, and a fault of one
+//! listener affects only one.
 #![cfg(test)]
 
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::kafka::spec::{ClusterSpec, Version, isolated_controllers};
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::topology::BrokerState;
 
-/// Creates three combined nodes. Broker 1 leads all partitions, and its controller is the active one.
+/// Creates three combined nodes. Broker 1 leads all partitions, and its controller is the active
+/// one.
 fn lab() -> Lab {
     let lab = Lab::new(&usual(Version::V4_3, 6).with_combined_nodes(), 3);
     assert_eq!(active(&lab), Some(ControllerId(1)));
@@ -30,8 +31,11 @@ fn another_is_active(lab: &Lab) -> bool {
 
 /// Sends `DescribeQuorum` to a controller and returns what arrives within 0.1 s.
 fn describe_quorum(lab: &mut Lab, id: i32) -> Option<ClientEvent> {
-    let call =
-        lab.send(Client::Node(NodeId(2)), Endpoint::Controller(ControllerId(id)), ClusterRequest::DescribeQuorum);
+    let call = lab.send(
+        Client::Node(NodeId(2)),
+        Endpoint::Controller(ControllerId(id)),
+        ClusterRequest::DescribeQuorum,
+    );
     lab.run(secs(0.1));
     lab.events.get(&call).map(|(_, event)| event.clone())
 }
@@ -41,7 +45,9 @@ fn is_standby(event: Option<ClientEvent>) -> bool {
 }
 
 fn quorum(lab: &mut Lab) -> Quorum {
-    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else { panic!("no quorum") };
+    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
+        panic!("no quorum")
+    };
     quorum
 }
 
@@ -53,7 +59,13 @@ fn metadata_lag(lab: &mut Lab, id: i32) -> u64 {
 
 fn is_back(lab: &mut Lab) -> bool {
     let partition = lab.partitions()[0];
-    let in_sync = lab.kafka.truth().partition(partition).unwrap().isr.contains(&BrokerId(1));
+    let in_sync = lab
+        .kafka
+        .truth()
+        .partition(partition)
+        .unwrap()
+        .isr
+        .contains(&BrokerId(1));
     in_sync && is_standby(describe_quorum(lab, 1))
 }
 
@@ -66,7 +78,11 @@ fn broker_and_controller_in_one_process_die_together() {
         assert!(!lab.kafka.truth().has_process(BrokerId(1)), "{fault}");
         lab.run(secs(4.0));
         assert!(another_is_active(&lab), "{fault}");
-        assert_eq!(describe_quorum(&mut lab, 1), Some(ClientEvent::Refused), "{fault}");
+        assert_eq!(
+            describe_quorum(&mut lab, 1),
+            Some(ClientEvent::Refused),
+            "{fault}"
+        );
         assert_eq!(
             quorum(&mut lab).voters.get(&ControllerId(1)),
             None,
@@ -102,7 +118,11 @@ fn controlled_shutdown_ends_broker_before_controller() {
     let mut lab = lab();
     lab.inject("terminate b1");
     lab.run(secs(0.3));
-    assert_eq!(active(&lab), Some(ControllerId(1)), "the controller first lets its own broker exit");
+    assert_eq!(
+        active(&lab),
+        Some(ControllerId(1)),
+        "the controller first lets its own broker exit"
+    );
     assert!(!lab.kafka.truth().leads(BrokerId(1)));
     lab.run(secs(2.5));
     assert!(!lab.kafka.truth().has_process(BrokerId(1)));
@@ -119,14 +139,25 @@ fn frozen_disk_keeps_controller_out_of_quorum() {
     assert_eq!(active(&lab), None);
     lab.run(secs(4.0));
     assert!(another_is_active(&lab));
-    let ping = lab.request(Endpoint::Broker(BrokerId(1)), ClusterRequest::ApiVersions, Duration::from_millis(100));
+    let ping = lab.request(
+        Endpoint::Broker(BrokerId(1)),
+        ClusterRequest::ApiVersions,
+        Duration::from_millis(100),
+    );
     assert!(ping.is_some(), "ApiVersions does not need the disk");
     assert_eq!(describe_quorum(&mut lab, 1), None, "its Raft thread hangs");
-    assert_eq!(quorum(&mut lab).voters.get(&ControllerId(1)), None, "it has not fetched since the election");
+    assert_eq!(
+        quorum(&mut lab).voters.get(&ControllerId(1)),
+        None,
+        "it has not fetched since the election"
+    );
     lab.heal("disk-freeze b1");
     lab.run(secs(1.0));
     assert!(is_standby(describe_quorum(&mut lab, 1)));
-    assert!(metadata_lag(&mut lab, 1) <= 1, "it lags by at most one new record");
+    assert!(
+        metadata_lag(&mut lab, 1) <= 1,
+        "it lags by at most one new record"
+    );
 }
 
 #[test]
@@ -135,7 +166,11 @@ fn broker_with_frozen_disk_misses_election_and_is_fenced() {
     let mut lab = lab();
     lab.inject("disk-freeze b1");
     lab.run(secs(8.0));
-    assert_eq!(state(&lab), BrokerState::Active, "the new active controller has restarted the session");
+    assert_eq!(
+        state(&lab),
+        BrokerState::Active,
+        "the new active controller has restarted the session"
+    );
     lab.run(secs(7.0));
     assert_eq!(state(&lab), BrokerState::Fenced);
     lab.heal("disk-freeze b1");
@@ -143,7 +178,11 @@ fn broker_with_frozen_disk_misses_election_and_is_fenced() {
     assert_eq!(state(&lab), BrokerState::Active);
     lab.inject("disk-freeze b1");
     lab.run(secs(15.0));
-    assert_eq!(state(&lab), BrokerState::Active, "the active controller has not changed");
+    assert_eq!(
+        state(&lab),
+        BrokerState::Active,
+        "the active controller has not changed"
+    );
 }
 
 #[test]
@@ -153,9 +192,18 @@ fn stalled_disk_stops_the_controller_before_client_writes() {
     lab.inject("disk-stall b1");
     lab.run(secs(3.5));
     assert!(another_is_active(&lab));
-    assert!(lab.kafka.truth().accepts_writes(partition, Acks::All, Listener::Clients), "the page cache hides it");
+    assert!(
+        lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::All, Listener::Clients),
+        "the page cache hides it"
+    );
     lab.run(secs(3.0));
-    assert!(!lab.kafka.truth().accepts_writes(partition, Acks::Leader, Listener::Clients));
+    assert!(
+        !lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::Leader, Listener::Clients)
+    );
 }
 
 #[test]
@@ -164,14 +212,21 @@ fn controller_cut_isolates_a_standby_but_not_the_active_one() {
     lab.inject("controller-cut b1");
     lab.run(secs(15.0));
     assert_eq!(active(&lab), Some(ControllerId(1)));
-    assert_eq!(lab.kafka.truth().registrations()[&BrokerId(1)].state, BrokerState::Active);
+    assert_eq!(
+        lab.kafka.truth().registrations()[&BrokerId(1)].state,
+        BrokerState::Active
+    );
     lab.heal("controller-cut b1");
     lab.inject("controller-cut b2");
     lab.run(secs(3.0));
     assert_eq!(active(&lab), Some(ControllerId(1)));
     assert!(4 <= metadata_lag(&mut lab, 2));
     lab.inject("kill b3");
-    assert_eq!(active(&lab), None, "only one of three controllers has read the log");
+    assert_eq!(
+        active(&lab),
+        None,
+        "only one of three controllers has read the log"
+    );
     lab.heal("controller-cut b2");
     lab.run(secs(1.0));
     assert_eq!(active(&lab), Some(ControllerId(1)));
@@ -179,25 +234,42 @@ fn controller_cut_isolates_a_standby_but_not_the_active_one() {
 
 #[test]
 fn combined_node_is_voter_and_not_observer() {
-    let spec = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3).with_combined_nodes();
+    let spec = ClusterSpec::usual(Version::V4_3, 4)
+        .with_topic("orders", 6, 3)
+        .with_combined_nodes();
     let mut lab = Lab::new(&spec, 1);
     let quorum = quorum(&mut lab);
     assert_eq!(quorum.leader, ControllerId(1));
-    assert!(quorum.observers.keys().eq(&[BrokerId(4)]), "{:?}", quorum.observers);
-    assert!(quorum.voters.keys().eq(&[2, 3].map(ControllerId)), "{:?}", quorum.voters);
+    assert!(
+        quorum.observers.keys().eq(&[BrokerId(4)]),
+        "{:?}",
+        quorum.observers
+    );
+    assert!(
+        quorum.voters.keys().eq(&[2, 3].map(ControllerId)),
+        "{:?}",
+        quorum.voters
+    );
 }
 
 #[test]
 fn each_role_has_its_own_listener() {
     let mut lab = lab();
     let ping = |lab: &mut Lab| {
-        let call = lab.send(Client::Node(NodeId(2)), Endpoint::Broker(BrokerId(1)), ClusterRequest::ApiVersions);
+        let call = lab.send(
+            Client::Node(NodeId(2)),
+            Endpoint::Broker(BrokerId(1)),
+            ClusterRequest::ApiVersions,
+        );
         lab.run(secs(0.1));
         lab.events[&call].1.clone()
     };
     lab.inject("client-cut b1");
     assert_eq!(ping(&mut lab), ClientEvent::Refused);
-    assert!(matches!(describe_quorum(&mut lab, 1), Some(ClientEvent::Answered { .. })));
+    assert!(matches!(
+        describe_quorum(&mut lab, 1),
+        Some(ClientEvent::Answered { .. })
+    ));
     lab.heal("client-cut b1");
     assert!(matches!(ping(&mut lab), ClientEvent::Answered { .. }));
 }

@@ -1,4 +1,5 @@
-//! Tests connections, controller failures and constant writes, and that a seed always gives the same run.
+//! Tests connections, controller failures and constant writes, and that a seed always gives the
+//! same run.
 #![cfg(test)]
 
 use kafka_protocol::ResponseError;
@@ -7,7 +8,8 @@ use std::collections::BTreeSet;
 use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
-    Acks, Answer, Client, ClientEvent, ClusterRequest, ConnectionId, ElectionKind, Endpoint, RecordId, Request,
+    Acks, Answer, Client, ClientEvent, ClusterRequest, ConnectionId, ElectionKind, Endpoint,
+    RecordId, Request,
 };
 use crate::kafka::spec::Version;
 use tanist_core::kafka::{Reassignment, ReplicationFactorChange};
@@ -29,9 +31,15 @@ fn kill_closes_connections_but_stop_does_not() {
     lab.run(secs(5.0));
     assert_eq!(lab.events[&open].1, ClientEvent::Opened);
     let second = lab.kafka.connect(lab.now, connection_id(1));
-    let asked = lab.kafka.send_request(lab.now, connection_id(1), ClusterRequest::ApiVersions);
+    let asked = lab
+        .kafka
+        .send_request(lab.now, connection_id(1), ClusterRequest::ApiVersions);
     lab.run(secs(0.1));
-    assert_eq!(lab.events[&second].1, ClientEvent::Opened, "the kernel accepts");
+    assert_eq!(
+        lab.events[&second].1,
+        ClientEvent::Opened,
+        "the kernel accepts"
+    );
     assert!(!lab.events.contains_key(&asked));
     let killed = lab.now;
     lab.inject("kill b1");
@@ -49,15 +57,31 @@ fn request_takes_effect_even_if_answer_is_lost() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     let partition = lab.partitions()[0];
     let reorder = |lab: &mut Lab, replicas: [i32; 3]| {
-        let reassignments = vec![Reassignment { partition, replicas: Some(replicas.map(BrokerId).into()) }];
-        let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
-        let call = lab.send(Client::Node(NodeId(1)), Endpoint::Broker(BrokerId(3)), request);
+        let reassignments = vec![Reassignment {
+            partition,
+            replicas: Some(replicas.map(BrokerId).into()),
+        }];
+        let request = Request::Reassign {
+            reassignments,
+            factor_change: ReplicationFactorChange::Allowed,
+        };
+        let call = lab.send(
+            Client::Node(NodeId(1)),
+            Endpoint::Broker(BrokerId(3)),
+            request,
+        );
         lab.wait(call, lab.now.plus(secs(5.0)))
     };
-    assert!(reorder(&mut lab, [1, 3, 2]).is_some(), "opens the connection");
+    assert!(
+        reorder(&mut lab, [1, 3, 2]).is_some(),
+        "opens the connection"
+    );
     lab.inject("client-freeze b3 outbound");
     assert_eq!(reorder(&mut lab, [2, 3, 1]), None, "the answer is lost");
-    assert_eq!(lab.kafka.truth().partition(partition).unwrap().replicas[0], BrokerId(2));
+    assert_eq!(
+        lab.kafka.truth().partition(partition).unwrap().replicas[0],
+        BrokerId(2)
+    );
     lab.heal("client-freeze b3");
     lab.inject("client-freeze b3 inbound");
     assert_eq!(reorder(&mut lab, [3, 2, 1]), None, "the request is lost");
@@ -73,11 +97,22 @@ fn cut_listener_blocks_only_the_node_that_uses_it() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     let partition = lab.partitions()[0];
     lab.inject("client-cut b1 from tanist1");
-    let accepts_writes = |lab: &Lab, listener| lab.kafka.truth().accepts_writes(partition, Acks::All, listener);
+    let accepts_writes = |lab: &Lab, listener| {
+        lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::All, listener)
+    };
     assert!(!accepts_writes(&lab, Listener::Tanist(NodeId(1))));
-    assert!(accepts_writes(&lab, Listener::Tanist(NodeId(2))) && accepts_writes(&lab, Listener::Clients));
+    assert!(
+        accepts_writes(&lab, Listener::Tanist(NodeId(2)))
+            && accepts_writes(&lab, Listener::Clients)
+    );
     let ping = |lab: &mut Lab, node| {
-        let call = lab.send(Client::Node(NodeId(node)), Endpoint::Broker(BrokerId(1)), ClusterRequest::ApiVersions);
+        let call = lab.send(
+            Client::Node(NodeId(node)),
+            Endpoint::Broker(BrokerId(1)),
+            ClusterRequest::ApiVersions,
+        );
         lab.run(secs(0.2));
         lab.events[&call].1.clone()
     };
@@ -89,11 +124,22 @@ fn cut_listener_blocks_only_the_node_that_uses_it() {
 fn clients_see_denials_throttles_and_connection_limits() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     lab.inject("client-deny b1");
-    let answer = lab.request(Endpoint::Broker(BrokerId(1)), Request::Metadata(BTreeSet::new()), secs(0.1));
-    assert!(matches!(answer, Some(Answer::Error(code)) if code.code() == 31), "{answer:?}");
+    let answer = lab.request(
+        Endpoint::Broker(BrokerId(1)),
+        Request::Metadata(BTreeSet::new()),
+        secs(0.1),
+    );
+    assert!(
+        matches!(answer, Some(Answer::Error(code)) if code.code() == 31),
+        "{answer:?}"
+    );
     lab.heal("client-deny b1");
     lab.inject("client-throttle b1 400ms");
-    let call = lab.send(Client::Node(NodeId(1)), Endpoint::Broker(BrokerId(1)), ClusterRequest::ApiVersions);
+    let call = lab.send(
+        Client::Node(NodeId(1)),
+        Endpoint::Broker(BrokerId(1)),
+        ClusterRequest::ApiVersions,
+    );
     lab.run(secs(0.1));
     assert!(
         matches!(&lab.events[&call].1, ClientEvent::Answered { throttle_time: Some(span), .. } if *span == secs(0.4))
@@ -115,23 +161,38 @@ fn new_active_controller_restarts_the_sessions_of_brokers() {
     let since = lab.now;
     lab.run(secs(8.0));
     assert!(lab.kafka.truth().active_controller().is_some());
-    assert_eq!(lab.kafka.truth().registrations()[&BrokerId(1)].state, BrokerState::Active);
+    assert_eq!(
+        lab.kafka.truth().registrations()[&BrokerId(1)].state,
+        BrokerState::Active
+    );
     while lab.kafka.truth().registrations()[&BrokerId(1)].state == BrokerState::Active {
         lab.run(secs(0.1));
     }
     let after = lab.now.since(since).as_secs_f64();
     assert!((11.0..14.0).contains(&after), "{after}");
-    let call =
-        lab.send(Client::Node(NodeId(2)), Endpoint::Controller(ControllerId(101)), ClusterRequest::DescribeQuorum);
+    let call = lab.send(
+        Client::Node(NodeId(2)),
+        Endpoint::Controller(ControllerId(101)),
+        ClusterRequest::DescribeQuorum,
+    );
     lab.run(secs(0.1));
     assert_eq!(lab.events[&call].1, ClientEvent::Refused);
     lab.heal("kill k101");
     lab.run(secs(5.0));
-    let call =
-        lab.send(Client::Node(NodeId(2)), Endpoint::Controller(ControllerId(101)), ClusterRequest::DescribeQuorum);
+    let call = lab.send(
+        Client::Node(NodeId(2)),
+        Endpoint::Controller(ControllerId(101)),
+        ClusterRequest::DescribeQuorum,
+    );
     lab.run(secs(0.1));
-    let ClientEvent::Answered { answer, .. } = lab.events[&call].1.clone() else { panic!("no answer") };
-    assert_eq!(*answer, Answer::Error(ResponseError::NotLeaderOrFollower), "the restarted controller is a standby");
+    let ClientEvent::Answered { answer, .. } = lab.events[&call].1.clone() else {
+        panic!("no answer")
+    };
+    assert_eq!(
+        *answer,
+        Answer::Error(ResponseError::NotLeaderOrFollower),
+        "the restarted controller is a standby"
+    );
 }
 
 #[test]
@@ -145,18 +206,26 @@ fn requests_wait_while_controllers_lack_majority() {
     let call = lab.send(
         Client::Operator(1),
         Endpoint::Broker(BrokerId(2)),
-        Request::ElectLeaders { kind: ElectionKind::Preferred, partitions: partitions.clone() },
+        Request::ElectLeaders {
+            kind: ElectionKind::Preferred,
+            partitions: partitions.clone(),
+        },
     );
     lab.run(secs(5.0));
     assert!(!lab.events.contains_key(&call));
     assert_eq!(lab.kafka.truth().metadata_log_end(), end);
     assert!(
-        lab.kafka.truth().accepts_writes(partitions[0], Acks::All, Listener::Clients),
+        lab.kafka
+            .truth()
+            .accepts_writes(partitions[0], Acks::All, Listener::Clients),
         "the data path needs no controller"
     );
     lab.heal("kill k101");
     lab.run(secs(8.0));
-    assert!(lab.events.contains_key(&call), "the request is answered when a controller is active again");
+    assert!(
+        lab.events.contains_key(&call),
+        "the request is answered when a controller is active again"
+    );
 }
 
 #[test]
@@ -169,7 +238,13 @@ fn stopped_broker_executes_request_when_it_continues() {
     lab.kafka.send_request(
         lab.now,
         connection_id,
-        ClusterRequest::Produce { partition, acks: Acks::Leader, record, preceding_records: 0, timeout: secs(1.0) },
+        ClusterRequest::Produce {
+            partition,
+            acks: Acks::Leader,
+            record,
+            preceding_records: 0,
+            timeout: secs(1.0),
+        },
     );
     lab.run(secs(3.0));
     lab.kafka.close(lab.now, connection_id);
@@ -186,19 +261,38 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
     let mut lab = Lab::new(&spec, 2);
     let partition = lab.partitions()[0];
     let end = |lab: &mut Lab, id: i32| {
-        let answer =
-            lab.request(Endpoint::Broker(BrokerId(id)), ClusterRequest::ListOffsets(vec![partition]), secs(0.1));
-        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else { panic!("no log ends") };
-        ends.iter().find(|(id_of_end, _)| *id_of_end == partition).unwrap().1.unwrap().offset.0
+        let answer = lab.request(
+            Endpoint::Broker(BrokerId(id)),
+            ClusterRequest::ListOffsets(vec![partition]),
+            secs(0.1),
+        );
+        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
+            panic!("no log ends")
+        };
+        ends.iter()
+            .find(|(id_of_end, _)| *id_of_end == partition)
+            .unwrap()
+            .1
+            .unwrap()
+            .offset
+            .0
     };
     let before = end(&mut lab, 3);
     lab.run(secs(10.0));
     let after = end(&mut lab, 3);
-    assert!((10_000..10_100).contains(&(after - before)), "{}", after - before);
+    assert!(
+        (10_000..10_100).contains(&(after - before)),
+        "{}",
+        after - before
+    );
     lab.inject("kill b1");
     let at_death = end(&mut lab, 3);
     lab.run(secs(5.0));
-    assert_eq!(end(&mut lab, 3), at_death, "without a leader, nothing is written");
+    assert_eq!(
+        end(&mut lab, 3),
+        at_death,
+        "without a leader, nothing is written"
+    );
     lab.perform("fence");
     lab.run(secs(1.0));
     assert!(at_death + 500 < end(&mut lab, 3));

@@ -13,7 +13,8 @@ use tanist_model::topology::BrokerState;
 
 #[test]
 fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {
-    // fault | action after 1 s | seconds from the return (5 s after the fault) until every ISR has it: measured, range
+    // fault | action after 1 s | seconds from the return (5 s after the fault) until every ISR has
+    // it: measured, range
     let rows = "kill b1        | unregister | 3 1.8-3.9
                 kill b1        | fence      | 8 5.2-9.9
                 stop b1        | fence      | 1 0-1.2
@@ -52,8 +53,8 @@ fn fenced_broker_registers_again_at_once_on_3_9() {
     assert!(after < 4.0, "{after}");
 }
 
-/// The controller returns leadership to the first replica at its next check, at most 5 min later, if it is in the ISR
-/// then.
+/// The controller returns leadership to the first replica at its next check, at most 5 min later,
+/// if it is in the ISR then.
 #[test]
 fn leadership_returns_only_with_auto_rebalance() {
     for auto_rebalance in [true, false] {
@@ -68,12 +69,24 @@ fn leadership_returns_only_with_auto_rebalance() {
         assert_eq!(led_by_first(&lab), 6);
         lab.inject("kill b1");
         lab.run(interval);
-        assert_eq!(led_by_first(&lab), 0, "the broker was dead during the check");
+        assert_eq!(
+            led_by_first(&lab),
+            0,
+            "the broker was dead during the check"
+        );
         lab.heal("kill b1");
         lab.run(secs(25.0));
-        assert_eq!(led_by_first(&lab), 0, "the broker is in the ISR, but the next check is not due yet");
+        assert_eq!(
+            led_by_first(&lab),
+            0,
+            "the broker is in the ISR, but the next check is not due yet"
+        );
         lab.run(interval);
-        assert_eq!(led_by_first(&lab), if auto_rebalance { 6 } else { 0 }, "{auto_rebalance}");
+        assert_eq!(
+            led_by_first(&lab),
+            if auto_rebalance { 6 } else { 0 },
+            "{auto_rebalance}"
+        );
     }
 }
 
@@ -95,20 +108,31 @@ fn return_after(version: Version, seed: u64, row: &str) -> Return {
     lab.run_until(since.plus(secs(5.0)));
     lab.heal(fault);
     let back = lab.now;
-    let truths =
-        |lab: &Lab| lab.partitions().iter().map(|id| lab.kafka.truth().partition(*id).unwrap()).collect::<Vec<_>>();
+    let truths = |lab: &Lab| {
+        lab.partitions()
+            .iter()
+            .map(|id| lab.kafka.truth().partition(*id).unwrap())
+            .collect::<Vec<_>>()
+    };
     while lab.now < back.plus(secs(22.0)) {
         let all = truths(&lab);
-        if all.iter().all(|partition| partition.isr.contains(&BrokerId(1))) {
+        if all
+            .iter()
+            .all(|partition| partition.isr.contains(&BrokerId(1)))
+        {
             assert!(
-                all.iter().all(|partition| partition.leader != Some(BrokerId(1))),
+                all.iter()
+                    .all(|partition| partition.leader != Some(BrokerId(1))),
                 "leadership does not move back by itself"
             );
             return Return::InSync(lab.now.since(back).as_secs_f64());
         }
         lab.run(secs(0.02));
     }
-    if truths(&lab).iter().any(|partition| partition.replicas.contains(&BrokerId(1))) {
+    if truths(&lab)
+        .iter()
+        .any(|partition| partition.replicas.contains(&BrokerId(1)))
+    {
         Return::Never
     } else {
         Return::Gone
@@ -132,8 +156,14 @@ fn kafka_returns_leadership_within_five_minutes() {
 }
 
 fn metadata_lag(lab: &mut Lab) -> BTreeMap<i32, u64> {
-    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else { panic!("no quorum") };
-    quorum.observers.iter().map(|(id, observer)| (id.0, quorum.log_end.0 - observer.log_end.0)).collect()
+    let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else {
+        panic!("no quorum")
+    };
+    quorum
+        .observers
+        .iter()
+        .map(|(id, observer)| (id.0, quorum.log_end.0 - observer.log_end.0))
+        .collect()
 }
 
 #[test]
@@ -163,15 +193,21 @@ fn metadata_lag_grows_only_if_process_or_disk_hangs() {
 
 #[test]
 fn answered_reorder_shows_which_broker_lags() {
-    for (fault, least, most) in
-        [("kill b1", 1, 8), ("stop b1", 1, 8), ("disk-freeze b1", 1, 8), ("client-cut b1", 0, 0)]
-    {
+    for (fault, least, most) in [
+        ("kill b1", 1, 8),
+        ("stop b1", 1, 8),
+        ("disk-freeze b1", 1, 8),
+        ("client-cut b1", 0, 0),
+    ] {
         for seed in 1..5 {
             let mut lab = Lab::new(&usual(Version::V4_3, 6), seed);
             lab.inject(fault);
             lab.perform("reorder");
             let mut lag = metadata_lag(&mut lab);
-            assert!(lag[&2] <= 1 && lag[&3] <= 1, "other brokers lag by at most one new record: {fault}");
+            assert!(
+                lag[&2] <= 1 && lag[&3] <= 1,
+                "other brokers lag by at most one new record: {fault}"
+            );
             while lag[&2] != 0 || lag[&3] != 0 {
                 lab.run(secs(0.02));
                 lag = metadata_lag(&mut lab);
@@ -188,20 +224,36 @@ fn frozen_disk_blocks_only_requests_that_use_it() {
     lab.inject("disk-freeze b1");
     let endpoint = Endpoint::Broker(BrokerId(1));
     let soon = Duration::from_millis(100);
-    assert!(lab.request(endpoint, ClusterRequest::ApiVersions, soon).is_some());
-    assert!(lab.request(endpoint, ClusterRequest::ListOffsets(vec![]), soon).is_some());
-    assert!(lab.request(endpoint, ClusterRequest::DescribeLogDirs, soon).is_none());
+    assert!(
+        lab.request(endpoint, ClusterRequest::ApiVersions, soon)
+            .is_some()
+    );
+    assert!(
+        lab.request(endpoint, ClusterRequest::ListOffsets(vec![]), soon)
+            .is_some()
+    );
+    assert!(
+        lab.request(endpoint, ClusterRequest::DescribeLogDirs, soon)
+            .is_none()
+    );
     lab.perform("unregister");
-    let Some(Answer::Reply(Reply::Metadata(stale))) = lab.request(endpoint, Request::Metadata(BTreeSet::new()), soon)
+    let Some(Answer::Reply(Reply::Metadata(stale))) =
+        lab.request(endpoint, Request::Metadata(BTreeSet::new()), soon)
     else {
         panic!("no metadata")
     };
-    let Some(Answer::Reply(Reply::Metadata(fresh))) =
-        lab.request(Endpoint::Broker(BrokerId(2)), Request::Metadata(BTreeSet::new()), soon)
-    else {
+    let Some(Answer::Reply(Reply::Metadata(fresh))) = lab.request(
+        Endpoint::Broker(BrokerId(2)),
+        Request::Metadata(BTreeSet::new()),
+        soon,
+    ) else {
         panic!("no metadata")
     };
-    assert_eq!(stale.partitions[&partition].leader, Some(BrokerId(1)), "broker 1 has outdated metadata");
+    assert_eq!(
+        stale.partitions[&partition].leader,
+        Some(BrokerId(1)),
+        "broker 1 has outdated metadata"
+    );
     assert_eq!(fresh.partitions[&partition].leader, Some(BrokerId(2)));
     assert_eq!(fresh.brokers[&BrokerId(1)].state, BrokerState::Unregistered);
     lab.run(secs(20.0));
@@ -214,10 +266,26 @@ fn stalled_device_accepts_writes_for_some_seconds() {
     let partition = lab.partitions()[0];
     lab.inject("disk-stall b1");
     lab.run(secs(4.0));
-    assert!(lab.kafka.truth().accepts_writes(partition, Acks::All, Listener::Clients));
+    assert!(
+        lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::All, Listener::Clients)
+    );
     lab.run(secs(2.0));
-    assert!(!lab.kafka.truth().accepts_writes(partition, Acks::Leader, Listener::Clients));
+    assert!(
+        !lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::Leader, Listener::Clients)
+    );
     lab.run(secs(40.0));
-    assert!(!lab.kafka.truth().accepts_writes(partition, Acks::Leader, Listener::Clients), "Kafka does not react");
-    assert_eq!(lab.kafka.truth().registrations()[&BrokerId(1)].state, BrokerState::Active);
+    assert!(
+        !lab.kafka
+            .truth()
+            .accepts_writes(partition, Acks::Leader, Listener::Clients),
+        "Kafka does not react"
+    );
+    assert_eq!(
+        lab.kafka.truth().registrations()[&BrokerId(1)].state,
+        BrokerState::Active
+    );
 }

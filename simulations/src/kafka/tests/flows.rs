@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use super::lab::{Lab, secs, usual};
 use super::script::check;
-use crate::kafka::protocol::{Client, ClientEvent, ClusterRequest, ConnectionId, Endpoint, FetchRequest, Request};
+use crate::kafka::protocol::{
+    Client, ClientEvent, ClusterRequest, ConnectionId, Endpoint, FetchRequest, Request,
+};
 use crate::kafka::spec::{Version, WriteRate};
 use tanist_model::ids::{BrokerId, NodeId, Offset};
 use tanist_model::time::Timestamp;
@@ -15,7 +17,8 @@ use tanist_model::time::Timestamp;
 fn consumer_reads_up_to_high_watermark() {
     check(
         Version::V4_3,
-        "fetch b1 0; produce all b1; fetch b1 0; replication-freeze b1; produce one b1; fetch b1 0; fetch b1 1; fetch b1 2; fetch b1 3",
+        "fetch b1 0; produce all b1; fetch b1 0; replication-freeze b1; produce one b1; fetch b1 \
+         0; fetch b1 1; fetch b1 2; fetch b1 3",
         expect![[r#"
             fetch b1 0            0 below 0
             produce all b1        at 0 in e0
@@ -34,8 +37,8 @@ fn consumer_reads_up_to_high_watermark() {
 fn fetch_checks_epoch_before_leadership() {
     check(
         Version::V4_3,
-        "fetch b2 0; fetch b1 0 e0; fetch b1 0 e1; reorder 2,3,1; prefer; run 1s; fetch b1 0 e0; fetch b1 0 e1; fetch b1 0; \
-         fetch b2 0 e0; fetch b2 0 e1; delete; run 1s; fetch b2 0 e1",
+        "fetch b2 0; fetch b1 0 e0; fetch b1 0 e1; reorder 2,3,1; prefer; run 1s; fetch b1 0 e0; \
+         fetch b1 0 e1; fetch b1 0; fetch b2 0 e0; fetch b2 0 e1; delete; run 1s; fetch b2 0 e1",
         expect![[r#"
             fetch b2 0            NotLeaderOrFollower
             fetch b1 0 e0         0 below 0
@@ -59,8 +62,8 @@ fn fetch_checks_epoch_before_leadership() {
 fn acks_one_records_are_lost_if_new_leader_lacks_them() {
     check(
         Version::V4_3,
-        "produce all b1; replication-freeze b1; produce one b1; produce one b1; fetch b1 3; fence b1; run 1s; fetch b2 3 e1; \
-         fetch b2 0 e1; lost; lost-acks-one",
+        "produce all b1; replication-freeze b1; produce one b1; produce one b1; fetch b1 3; \
+         fence b1; run 1s; fetch b2 3 e1; fetch b2 0 e1; lost; lost-acks-one",
         expect![[r#"
             produce all b1        at 0 in e0
             replication-freeze b1
@@ -98,7 +101,8 @@ fn replicated_acks_one_record_survives_leader_crash() {
 fn acks_one_write_to_deposed_leader_is_lost() {
     check(
         Version::V4_3,
-        "controller-freeze b1; fence b1; run 1s; produce one b1; fetch b1 0 e0; fetch b1 0 e1; lost-acks-one",
+        "controller-freeze b1; fence b1; run 1s; produce one b1; fetch b1 0 e0; fetch b1 0 e1; \
+         lost-acks-one",
         expect![[r#"
             controller-freeze b1
             fence b1              done
@@ -115,7 +119,8 @@ fn acks_one_write_to_deposed_leader_is_lost() {
 fn broker_reports_leader_from_its_own_metadata() {
     check(
         Version::V4_3,
-        "find-leader b1; reorder 2,3,1; prefer; run 1s; find-leader b1; controller-cut b3; kill b2; fence b2; run 1s; find-leader b1; find-leader b3",
+        "find-leader b1; reorder 2,3,1; prefer; run 1s; find-leader b1; controller-cut b3; kill \
+         b2; fence b2; run 1s; find-leader b1; find-leader b3",
         expect![[r#"
             find-leader b1        b1 leads in e0
             reorder 2,3,1         done
@@ -135,16 +140,24 @@ fn broker_reports_leader_from_its_own_metadata() {
 /// A cluster whose clients write at a constant rate. Broker 1 leads all partitions.
 fn cluster_with_writes(partitions: usize, acks_all_per_s: u32, acks_one_per_s: u32) -> Lab {
     let mut spec = usual(Version::V4_3, partitions);
-    spec.topics[0].write_rate = WriteRate { acks_all_per_s, acks_one_per_s };
+    spec.topics[0].write_rate = WriteRate {
+        acks_all_per_s,
+        acks_one_per_s,
+    };
     Lab::new(&spec, 2)
 }
 
-/// Kills and fences broker 1. Returns the number of lost records that only broker 1 had acknowledged.
+/// Kills and fences broker 1. Returns the number of lost records that only broker 1 had
+/// acknowledged.
 fn lost_with_broker_one(lab: &mut Lab) -> u64 {
     lab.inject("kill b1");
     lab.perform("fence");
     lab.run(secs(1.0));
-    assert_eq!(lab.kafka.truth().lost_ranges(), [], "no acks=all record may be lost");
+    assert_eq!(
+        lab.kafka.truth().lost_ranges(),
+        [],
+        "no acks=all record may be lost"
+    );
     lab.kafka.truth().lost_unreplicated()
 }
 
@@ -169,7 +182,11 @@ fn acks_one_writes_are_lost_unless_replicated() {
     lab.run(secs(5.0));
     lab.heal("replication-freeze b1");
     lab.run(secs(5.0));
-    assert_eq!(lost_with_broker_one(&mut lab), 2, "only the records of its last moment");
+    assert_eq!(
+        lost_with_broker_one(&mut lab),
+        2,
+        "only the records of its last moment"
+    );
 }
 
 #[test]
@@ -200,13 +217,22 @@ const FAULTS: [&str; 10] = [
 ];
 
 /// Returns what a Tanist node receives during these faults while consumers read.
-fn events_with_consumers(consumers: u32, version: Version) -> Vec<Option<(Timestamp, ClientEvent)>> {
+fn events_with_consumers(
+    consumers: u32,
+    version: Version,
+) -> Vec<Option<(Timestamp, ClientEvent)>> {
     let mut spec = usual(version, 6);
-    spec.topics[0].write_rate = WriteRate { acks_all_per_s: 100, acks_one_per_s: 100 };
+    spec.topics[0].write_rate = WriteRate {
+        acks_all_per_s: 100,
+        acks_one_per_s: 100,
+    };
     let mut lab = Lab::new(&spec, 3);
     let partitions = lab.partitions();
     let mut calls = Vec::new();
-    for (fault, round) in FAULTS.iter().flat_map(|fault| (0..20).map(move |round| (fault, round))) {
+    for (fault, round) in FAULTS
+        .iter()
+        .flat_map(|fault| (0..20).map(move |round| (fault, round)))
+    {
         match round {
             0 => lab.inject(fault),
             10 => lab.heal(fault),
@@ -219,7 +245,11 @@ fn events_with_consumers(consumers: u32, version: Version) -> Vec<Option<(Timest
                     // Close the connection even if a request on it has no answer yet.
                     lab.kafka.close(lab.now, connection_id);
                 }
-                let fetch_request = FetchRequest { partition, offset: Offset(0), leader_epoch: None };
+                let fetch_request = FetchRequest {
+                    partition,
+                    offset: Offset(0),
+                    leader_epoch: None,
+                };
                 let request = if round % 2 == 0 {
                     ClusterRequest::Fetch(fetch_request)
                 } else {
@@ -227,13 +257,19 @@ fn events_with_consumers(consumers: u32, version: Version) -> Vec<Option<(Timest
                 };
                 lab.kafka.send_request(lab.now, connection_id, request);
             }
-            for request in [ClusterRequest::ListOffsets(Vec::new()), Request::Metadata(BTreeSet::new()).into()] {
+            for request in [
+                ClusterRequest::ListOffsets(Vec::new()),
+                Request::Metadata(BTreeSet::new()).into(),
+            ] {
                 calls.push(lab.send(Client::Node(NodeId(1)), broker, request));
             }
         }
         lab.run(secs(0.25));
     }
-    calls.iter().map(|call| lab.events.get(call).cloned()).collect()
+    calls
+        .iter()
+        .map(|call| lab.events.get(call).cloned())
+        .collect()
 }
 
 #[test]
@@ -244,6 +280,9 @@ fn consumers_do_not_affect_other_clients() {
             without_consumers.iter().flatten().count() < without_consumers.len(),
             "some requests must stay unanswered"
         );
-        assert!(without_consumers == events_with_consumers(3, version), "{version:?}");
+        assert!(
+            without_consumers == events_with_consumers(3, version),
+            "{version:?}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Compares the forecast "what stops if these brokers fail" with what then happens in random clusters.
+//! Compares the forecast "what stops if these brokers fail" with what then happens in random
+//! clusters.
 #![cfg(test)]
 
 use std::collections::BTreeSet;
@@ -29,7 +30,9 @@ fn forecast_matches_what_happens_after_the_failure() {
         let mut lab = Lab::new(&random_cluster(&mut rng, brokers), seed);
         let mut alive: BTreeSet<BrokerId> = (1..=i32::from(brokers)).map(BrokerId).collect();
         let take = |rng: &mut SimRng, alive: &mut BTreeSet<BrokerId>| {
-            let taken = *rng.choose(&alive.iter().copied().collect::<Vec<_>>()).unwrap();
+            let taken = *rng
+                .choose(&alive.iter().copied().collect::<Vec<_>>())
+                .unwrap();
             alive.remove(&taken);
             taken
         };
@@ -51,7 +54,9 @@ fn forecast_matches_what_happens_after_the_failure() {
 
         let before = lab.kafka.topology();
         let forecast = FreshFailures::default().forecast(&before, &victims);
-        victims.iter().for_each(|victim| lab.inject(&format!("kill {victim}")));
+        victims
+            .iter()
+            .for_each(|victim| lab.inject(&format!("kill {victim}")));
         lab.run(secs(FENCE_S));
         for (id, partition, topic) in before.partitions_with_topics() {
             let expected = if forecast.offline.contains(id) {
@@ -61,18 +66,32 @@ fn forecast_matches_what_happens_after_the_failure() {
             } else if forecast.at_min_isr.contains(id) {
                 Availability::AtMinIsr
             } else {
-                FreshFailures::default().outlook(&before, (id, partition, topic)).now
+                FreshFailures::default()
+                    .outlook(&before, (id, partition, topic))
+                    .now
             };
             let actual = actual_availability(&lab, *id);
-            // A leader from the ELR begins without followers. They return to the ISR within seconds.
-            let is_from_elr = partition.isr.is_subset(&victims) && expected != Availability::NoLeader;
-            let matches = if is_from_elr { expected <= actual } else { expected == actual };
-            assert!(matches, "seed {seed}, {id}: {partition:?} without {victims:?}: {expected:?}, but {actual:?}");
+            // A leader from the ELR begins without followers. They return to the ISR within
+            // seconds.
+            let is_from_elr =
+                partition.isr.is_subset(&victims) && expected != Availability::NoLeader;
+            let matches = if is_from_elr {
+                expected <= actual
+            } else {
+                expected == actual
+            };
+            assert!(
+                matches,
+                "seed {seed}, {id}: {partition:?} without {victims:?}: {expected:?}, but {actual:?}"
+            );
             seen.insert((expected, is_from_elr));
         }
     }
     let elected_from_elr = seen.iter().filter(|(_, is_from_elr)| *is_from_elr).count();
-    assert!(elected_from_elr != 0 && seen.len() - elected_from_elr == 4, "some cases did not occur: {seen:?}");
+    assert!(
+        elected_from_elr != 0 && seen.len() - elected_from_elr == 4,
+        "some cases did not occur: {seen:?}"
+    );
 }
 
 fn actual_availability(lab: &Lab, id: PartitionId) -> Availability {
@@ -81,30 +100,46 @@ fn actual_availability(lab: &Lab, id: PartitionId) -> Availability {
     match (accepts(Acks::Leader), accepts(Acks::All)) {
         (false, _) => Availability::NoLeader,
         (true, false) => Availability::RefusesWrites,
-        (true, true) if truth.isr(id).map(<[BrokerId]>::len) == truth.min_isr(id) => Availability::AtMinIsr,
+        (true, true) if truth.isr(id).map(<[BrokerId]>::len) == truth.min_isr(id) => {
+            Availability::AtMinIsr
+        }
         (true, true) => Availability::Full,
     }
 }
 
 fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
-    let version = *rng.choose(&[Version::V3_9, Version::V4_1, Version::V4_3]).unwrap();
+    let version = *rng
+        .choose(&[Version::V3_9, Version::V4_1, Version::V4_3])
+        .unwrap();
     let mut spec = ClusterSpec::usual(version, brokers);
     if version != Version::V3_9 {
         spec.settings.elr = rng.true_with_permille(700);
     }
     // Followers only count as lagging if there is something to copy.
-    let write_rate = WriteRate { acks_all_per_s: 0, acks_one_per_s: 5 };
+    let write_rate = WriteRate {
+        acks_all_per_s: 0,
+        acks_one_per_s: 5,
+    };
     for topic in 1..=4_u8 {
         let factor = 1 + rng.below(u64::from(brokers.min(4)));
         let mut replicas = || {
             let mut free: Vec<BrokerId> = spec.brokers.iter().map(|broker| broker.id).collect();
-            let draw = |_| free.remove(usize::try_from(rng.below(u64::try_from(free.len()).unwrap())).unwrap());
+            let draw = |_| {
+                free.remove(usize::try_from(rng.below(u64::try_from(free.len()).unwrap())).unwrap())
+            };
             (0..factor).map(draw).collect::<Vec<_>>()
         };
         let assignment = ReplicaAssignment::Explicit((0..5).map(|_| replicas()).collect());
         let min_isr = Some(u16::try_from(1 + rng.below(3)).unwrap());
         let (id, name) = (TopicId([topic; 16]), format!("t{topic}"));
-        spec.topics.push(TopicSpec { id, name, assignment, min_isr, write_rate, written_partitions: None });
+        spec.topics.push(TopicSpec {
+            id,
+            name,
+            assignment,
+            min_isr,
+            write_rate,
+            written_partitions: None,
+        });
     }
     spec
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, ElectionKind, Endpoint,
-    Reassignment, RecordId, ReplicaAssignment, ReplicationFactorChange, Reply, Request,
+    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery,
+    ElectionKind, Endpoint, Reassignment, RecordId, ReplicaAssignment, ReplicationFactorChange,
+    Reply, Request,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
@@ -29,10 +30,12 @@ pub(super) struct Lab {
     records: u64,
 }
 
-/// Three brokers with replication factor 3. Broker 1 leads all partitions, and `min.insync.replicas` is 2.
+/// Three brokers with replication factor 3. Broker 1 leads all partitions, and
+/// `min.insync.replicas` is 2.
 pub(super) fn usual(version: Version, partitions: usize) -> ClusterSpec {
     let mut spec = ClusterSpec::usual(version, 3).with_topic("orders", 1, 3);
-    spec.topics[0].assignment = ReplicaAssignment::Explicit(vec![[1, 2, 3].map(BrokerId).to_vec(); partitions]);
+    spec.topics[0].assignment =
+        ReplicaAssignment::Explicit(vec![[1, 2, 3].map(BrokerId).to_vec(); partitions]);
     spec
 }
 
@@ -66,15 +69,24 @@ impl Lab {
         loop {
             self.collect();
             let delivery = self.coming.keys().next().map(|(at, _)| *at);
-            let next = [self.kafka.next_due(), delivery].into_iter().flatten().min().filter(|next| *next <= end);
+            let next = [self.kafka.next_due(), delivery]
+                .into_iter()
+                .flatten()
+                .min()
+                .filter(|next| *next <= end);
             let Some(next) = next else { break };
             self.now = self.now.max(next);
             self.kafka.advance(next);
             self.collect();
-            while let Some(entry) = self.coming.first_entry().filter(|entry| entry.key().0 <= next) {
+            while let Some(entry) = self
+                .coming
+                .first_entry()
+                .filter(|entry| entry.key().0 <= next)
+            {
                 let delivery = entry.remove();
                 self.arrived.push(delivery.call);
-                self.events.insert(delivery.call, (delivery.at, delivery.event));
+                self.events
+                    .insert(delivery.call, (delivery.at, delivery.event));
             }
         }
         self.now = end;
@@ -88,8 +100,14 @@ impl Lab {
         }
     }
 
-    pub(super) fn send(&mut self, from: Client, to: Endpoint, request: impl Into<ClusterRequest>) -> CallId {
-        self.kafka.send_request(self.now, ConnectionId::new(from, to), request)
+    pub(super) fn send(
+        &mut self,
+        from: Client,
+        to: Endpoint,
+        request: impl Into<ClusterRequest>,
+    ) -> CallId {
+        self.kafka
+            .send_request(self.now, ConnectionId::new(from, to), request)
     }
 
     /// Sends a request from a new client and waits for the answer.
@@ -114,7 +132,9 @@ impl Lab {
         }
         match self.events.get(&call) {
             Some((_, ClientEvent::Answered { answer, .. })) => Some(*answer.clone()),
-            Some((_, ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Closed)) | None => None,
+            Some((_, ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Closed)) | None => {
+                None
+            }
         }
     }
 
@@ -126,7 +146,9 @@ impl Lab {
     }
 
     pub(super) fn inject(&mut self, fault: &str) {
-        self.kafka.inject(self.now, &fault.parse().unwrap()).unwrap();
+        self.kafka
+            .inject(self.now, &fault.parse().unwrap())
+            .unwrap();
     }
 
     pub(super) fn heal(&mut self, fault: &str) {
@@ -143,14 +165,23 @@ impl Lab {
 
     pub(super) fn reorder(&mut self, replicas: &[i32]) -> Option<Answer> {
         let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
-        let reassignment = |partition| Reassignment { partition, replicas: Some(replicas.clone()) };
+        let reassignment = |partition| Reassignment {
+            partition,
+            replicas: Some(replicas.clone()),
+        };
         let reassignments = self.partitions().into_iter().map(reassignment).collect();
-        self.admin(Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed })
+        self.admin(Request::Reassign {
+            reassignments,
+            factor_change: ReplicationFactorChange::Allowed,
+        })
     }
 
     pub(super) fn prefer(&mut self) -> Option<Answer> {
         let partitions = self.partitions();
-        self.admin(Request::ElectLeaders { kind: ElectionKind::Preferred, partitions })
+        self.admin(Request::ElectLeaders {
+            kind: ElectionKind::Preferred,
+            partitions,
+        })
     }
 
     /// Executes actions against broker 1, such as `reorder+fence`.
@@ -163,7 +194,10 @@ impl Lab {
                 "evict" => self.reorder(&[2, 3]),
                 "fence" => {
                     let epoch = self.epoch(1);
-                    self.admin(ClusterRequest::FenceBroker { broker: BrokerId(1), epoch })
+                    self.admin(ClusterRequest::FenceBroker {
+                        broker: BrokerId(1),
+                        epoch,
+                    })
                 }
                 "unregister" => self.admin(Request::UnregisterBroker(BrokerId(1))),
                 other => panic!("unknown action {other}"),
@@ -171,9 +205,9 @@ impl Lab {
         }
     }
 
-    /// Starts a fault of broker 1 and executes an action after a delay. Returns the time from the fault until every
-    /// partition had accepted a write, first for `acks=all` and then for `acks=1`. `None` means that some partition
-    /// accepted no write.
+    /// Starts a fault of broker 1 and executes an action after a delay. Returns the time from the
+    /// fault until every partition had accepted a write, first for `acks=all` and then for
+    /// `acks=1`. `None` means that some partition accepted no write.
     pub(super) fn recovery_times(
         &mut self,
         fault: &str,
@@ -192,20 +226,30 @@ impl Lab {
         (soonest(Acks::All), soonest(Acks::Leader))
     }
 
-    /// Writes to every partition on new connections until each has accepted a write. Returns for each `acks` setting
-    /// the time from `since` until the last partition accepted one. `None` means that some partition accepted no write
-    /// before `end`.
-    pub(super) fn first_writes(&mut self, since: Timestamp, end: Timestamp) -> BTreeMap<Acks, Option<Duration>> {
+    /// Writes to every partition on new connections until each has accepted a write. Returns for
+    /// each `acks` setting the time from `since` until the last partition accepted one. `None`
+    /// means that some partition accepted no write before `end`.
+    pub(super) fn first_writes(
+        &mut self,
+        since: Timestamp,
+        end: Timestamp,
+    ) -> BTreeMap<Acks, Option<Duration>> {
         let partitions = self.partitions();
         let mut writes = Writes::default();
-        let probe_every = if partitions.len() < 1_000 { PROBE_EVERY } else { PROBE_MANY_EVERY };
+        let probe_every = if partitions.len() < 1_000 {
+            PROBE_EVERY
+        } else {
+            PROBE_MANY_EVERY
+        };
         let mut first_try = true;
         while self.now < end && writes.accepted.len() < 2 * partitions.len() {
             let leaders = self.leaders(&partitions);
             writes.collect(self);
             for acks in [Acks::Leader, Acks::All] {
                 for partition in &partitions {
-                    let Some(leader) = leaders.get(partition) else { continue };
+                    let Some(leader) = leaders.get(partition) else {
+                        continue;
+                    };
                     // One partition is enough to find out when a broker accepts connections again.
                     let refused = writes.refusing.contains(leader) && *partition != partitions[0];
                     if refused || writes.accepted.contains_key(&(acks, *partition)) {
@@ -220,11 +264,19 @@ impl Lab {
                         preceding_records: 0,
                         timeout: Duration::from_secs(1),
                     };
-                    let call = self.send(Client::Application(self.clients), Endpoint::Broker(*leader), request);
+                    let call = self.send(
+                        Client::Application(self.clients),
+                        Endpoint::Broker(*leader),
+                        request,
+                    );
                     writes.pending.insert(call, (acks, *partition, *leader));
                 }
             }
-            let wait = if first_try { Duration::from_millis(10) } else { probe_every };
+            let wait = if first_try {
+                Duration::from_millis(10)
+            } else {
+                probe_every
+            };
             first_try = false;
             self.run(wait);
         }
@@ -237,10 +289,15 @@ impl Lab {
                 .filter(|((written_with, _), _)| *written_with == acks)
                 .map(|(_, at)| *at)
                 .collect();
-            let last = times.iter().max().filter(|_| times.len() == partitions.len());
+            let last = times
+                .iter()
+                .max()
+                .filter(|_| times.len() == partitions.len());
             last.map(|at| at.since(since))
         };
-        [Acks::Leader, Acks::All].map(|acks| (acks, last_accepted(acks))).into()
+        [Acks::Leader, Acks::All]
+            .map(|acks| (acks, last_accepted(acks)))
+            .into()
     }
 
     /// Returns the leaders according to brokers 2 and 3. The higher leader epoch wins.
@@ -258,9 +315,14 @@ impl Lab {
         }
         let leader = |id: &PartitionId| {
             let known = views.iter().filter_map(|view| view.partitions.get(id));
-            known.max_by_key(|partition| partition.leader_epoch).and_then(|partition| partition.leader)
+            known
+                .max_by_key(|partition| partition.leader_epoch)
+                .and_then(|partition| partition.leader)
         };
-        partitions.iter().filter_map(|id| Some((*id, leader(id)?))).collect()
+        partitions
+            .iter()
+            .filter_map(|id| Some((*id, leader(id)?)))
+            .collect()
     }
 }
 
@@ -275,14 +337,17 @@ struct Writes {
 impl Writes {
     fn collect(&mut self, lab: &mut Lab) {
         for call in std::mem::take(&mut lab.arrived) {
-            let Some((acks, partition, leader)) = self.pending.remove(&call) else { continue };
+            let Some((acks, partition, leader)) = self.pending.remove(&call) else {
+                continue;
+            };
             let (at, event) = &lab.events[&call];
             if *event == ClientEvent::Refused {
                 self.refusing.insert(leader);
             } else {
                 self.refusing.remove(&leader);
             }
-            if matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. })) {
+            if matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. }))
+            {
                 self.accepted.entry((acks, partition)).or_insert(*at);
             }
         }

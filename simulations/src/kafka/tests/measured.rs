@@ -1,7 +1,9 @@
-//! Compares the model with a measured table: when clients can write again after a fault, with and without an action.
+//! Compares the model with a measured table: when clients can write again after a fault, with and
+//! without an action.
 //!
-//! Each row runs with several seeds. Next to each measured value is the range that Kafka's timers allow: a session ends
-//! 7 to 10.2 s after a crash, and a lagging follower leaves the ISR after 30 to 45 s.
+//! Each row runs with several seeds. Next to each measured value is the range that Kafka's timers
+//! allow: a session ends 7 to 10.2 s after a crash, and a lagging follower leaves the ISR after 30
+//! to 45 s.
 #![cfg(test)]
 
 use std::time::Duration;
@@ -76,15 +78,24 @@ fn outages_on_kafka_3_9_and_4_1_match_measurements() {
                 disk-freeze b1              | fence 3        | 3.35 3.0-4.1  | 3.35 3.0-4.1
                 kill b1                     | none 0         | 8.5 7.0-10.8  | 8.5 7.0-10.8";
     check(Version::V3_9, rows);
-    check(Version::V4_1, "replication-freeze b1 | fence 50 | 50.3 50-50.9 | 0 0-0.1");
-    // Without ELR, no replica can lead after the only ISR member is fenced. That broker unfences itself and leads
-    // again.
-    check(Version::V3_9, "replication-freeze b1 | fence 50 | never | 0 0-0.1");
+    check(
+        Version::V4_1,
+        "replication-freeze b1 | fence 50 | 50.3 50-50.9 | 0 0-0.1",
+    );
+    // Without ELR, no replica can lead after the only ISR member is fenced. That broker unfences
+    // itself and leads again.
+    check(
+        Version::V3_9,
+        "replication-freeze b1 | fence 50 | never | 0 0-0.1",
+    );
 }
 
 #[test]
 fn tuned_settings_shorten_outages() {
-    let tuned = ClusterSpec { settings: Settings::tuned(Version::V4_3), ..usual(Version::V4_3, 6) };
+    let tuned = ClusterSpec {
+        settings: Settings::tuned(Version::V4_3),
+        ..usual(Version::V4_3, 6)
+    };
     check_with(
         &tuned,
         "kill b1        | none 0            | 3.3 2.5-4.0   | 3.3 2.5-4.0
@@ -114,7 +125,11 @@ fn check(version: Version, rows: &str) {
 
 fn check_with(spec: &ClusterSpec, rows: &str) {
     let mut wrong = Vec::new();
-    let seeds = if spec.topics[0].assignment == usual(Version::V4_3, 6).topics[0].assignment { SEEDS } else { 1..2 };
+    let seeds = if spec.topics[0].assignment == usual(Version::V4_3, 6).topics[0].assignment {
+        SEEDS
+    } else {
+        1..2
+    };
     for row in rows.lines() {
         for seed in seeds.clone() {
             let (result, fits) = play(spec, seed, row);
@@ -127,17 +142,22 @@ fn check_with(spec: &ClusterSpec, rows: &str) {
 }
 
 fn play(spec: &ClusterSpec, seed: u64, row: &str) -> (String, bool) {
-    let [fault, action, all, one] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else { panic!("{row}") };
+    let [fault, action, all, one] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
+        panic!("{row}")
+    };
     let (action, delay) = action.split_once(' ').unwrap();
     let delay: f64 = delay.trim().parse().unwrap();
-    let (acks_all, acks_one) = Lab::new(spec, seed).recovery_times(fault, action, secs(delay), secs(60.0));
+    let (acks_all, acks_one) =
+        Lab::new(spec, seed).recovery_times(fault, action, secs(delay), secs(60.0));
     let fits = within(all, acks_all) && within(one, acks_one);
     (format!("acks=all {acks_all:?}, acks=1 {acks_one:?}"), fits)
 }
 
 /// Checks a value against a text such as `8.5 7.0-10.3` (measured value, range).
 fn within(range: &str, figure: Option<Duration>) -> bool {
-    let Some((_measured, range)) = range.split_once(' ') else { return range == "never" && figure.is_none() };
+    let Some((_measured, range)) = range.split_once(' ') else {
+        return range == "never" && figure.is_none();
+    };
     let (least, most) = range.trim().split_once('-').unwrap();
     let (least, most): (f64, f64) = (least.parse().unwrap(), most.parse().unwrap());
     figure.is_some_and(|figure| (least..=most).contains(&figure.as_secs_f64()))

@@ -1,4 +1,5 @@
-//! Tests which requests Kafka accepts and refuses. Each line of a script shows a command and its answer.
+//! Tests which requests Kafka accepts and refuses. Each line of a script shows a command and its
+//! answer.
 #![cfg(test)]
 
 use expect_test::expect;
@@ -30,7 +31,8 @@ fn preferred_election_needs_first_replica_in_isr() {
 fn unclean_election_needs_partition_without_leader() {
     check(
         Version::V3_9,
-        "unclean; kill b2; kill b3; run 12s; show; kill b1; run 12s; show; prefer; unclean; heal kill b2; run 6s; show; unclean; show; lost",
+        "unclean; kill b2; kill b3; run 12s; show; kill b1; run 12s; show; prefer; unclean; heal \
+         kill b2; run 6s; show; unclean; show; lost",
         expect![[r#"
             unclean               ElectionNotNeeded
             kill b2
@@ -56,7 +58,8 @@ fn unclean_election_needs_partition_without_leader() {
 fn elr_member_becomes_leader_if_isr_is_empty() {
     check(
         Version::V4_3,
-        "replication-freeze b1; produce one b1; run 50s; show; produce all b1; prefer; reorder 2,3,1; prefer; fence b1; run 1s; show; lost",
+        "replication-freeze b1; produce one b1; run 50s; show; produce all b1; prefer; reorder \
+         2,3,1; prefer; fence b1; run 1s; show; lost",
         expect![[r#"
             replication-freeze b1
             produce one b1        at 0 in e0
@@ -78,7 +81,8 @@ fn elr_member_becomes_leader_if_isr_is_empty() {
 fn last_known_leader_is_elected_if_isr_and_elr_are_empty() {
     check(
         Version::V4_3,
-        "kill b2; kill b3; run 12s; show; kill b1; run 12s; show; heal kill b1; run 4s; show; heal kill b2; run 4s; show",
+        "kill b2; kill b3; run 12s; show; kill b1; run 12s; show; heal kill b1; run 4s; show; \
+         heal kill b2; run 4s; show",
         expect![[r#"
             kill b2
             kill b3
@@ -136,7 +140,8 @@ fn removal_of_a_replica_follows_the_rules_of_each_version() {
 fn new_replica_joins_after_catching_up() {
     check(
         Version::V4_3,
-        "reorder 1,2; run 1s; show; produce all b1; reorder 1,2,3; list; run 2s; show; list; stop b3; reorder 3,2,1; run 1s; show; cancel",
+        "reorder 1,2; run 1s; show; produce all b1; reorder 1,2,3; list; run 2s; show; list; \
+         stop b3; reorder 3,2,1; run 1s; show; cancel",
         expect![[r#"
             reorder 1,2           done
             run 1s
@@ -202,7 +207,8 @@ fn replication_factor_is_protected_from_4_1_on() {
 fn requests_naming_unregistered_broker_are_refused() {
     check(
         Version::V4_3,
-        "kill b1; unregister b1; unregister b1; run 1s; show; reorder 2,3,1; reorder 1,2,3; create 3; create 2; prefer; reorder 2,3; show; cluster b2",
+        "kill b1; unregister b1; unregister b1; run 1s; show; reorder 2,3,1; reorder 1,2,3; \
+         create 3; create 2; prefer; reorder 2,3; show; cluster b2",
         expect![[r#"
             kill b1
             unregister b1         done
@@ -270,7 +276,8 @@ fn fence_with_old_broker_epoch_is_refused() {
 fn acks_one_record_is_lost_but_acks_all_record_survives() {
     check(
         Version::V4_3,
-        "produce all b1; replication-freeze b1; produce one b1; records; fence b1; run 1s; show; records; produce all b2; lost",
+        "produce all b1; replication-freeze b1; produce one b1; records; fence b1; run 1s; show; \
+         records; produce all b2; lost",
         expect![[r#"
             produce all b1        at 0 in e0
             replication-freeze b1
@@ -290,7 +297,8 @@ fn acks_one_record_is_lost_but_acks_all_record_survives() {
 fn acks_all_fails_if_isr_is_below_minimum() {
     check(
         Version::V3_9,
-        "kill b2; kill b3; run 12s; show; produce all b1; produce one b1; min-isr 1; produce all b1; produce all b2",
+        "kill b2; kill b3; run 12s; show; produce all b1; produce one b1; min-isr 1; produce all \
+         b1; produce all b2",
         expect![[r#"
             kill b2
             kill b3
@@ -309,7 +317,8 @@ fn acks_all_fails_if_isr_is_below_minimum() {
 fn leader_adds_a_follower_to_the_isr_after_its_disk_recovers() {
     check(
         Version::V4_3,
-        "disk-freeze b1; kill b2; run 12s; show; heal kill b2; run 6s; show; heal disk-freeze b1; run 2s; show",
+        "disk-freeze b1; kill b2; run 12s; show; heal kill b2; run 6s; show; heal disk-freeze \
+         b1; run 2s; show",
         expect![[r#"
             disk-freeze b1
             kill b2
@@ -329,7 +338,8 @@ fn leader_adds_a_follower_to_the_isr_after_its_disk_recovers() {
 fn controlled_shutdown_moves_leaders_first() {
     check(
         Version::V4_3,
-        "terminate b1; run 1s; show; run 6s; produce all b2; cluster b2; heal terminate b1; run 15s; show; cluster b2",
+        "terminate b1; run 1s; show; run 6s; produce all b2; cluster b2; heal terminate b1; run \
+         15s; show; cluster b2",
         expect![[r#"
             terminate b1
             run 1s
@@ -365,7 +375,8 @@ fn hung_broker_delays_shutdown_of_another() {
 fn configured_unclean_election_waits_for_live_replica() {
     check_set(
         Version::V3_9,
-        "kill b2; kill b3; run 12s; produce one b1; heal kill b2; stop b2; kill b1; run 12s; show; heal stop b2; run 5s; show",
+        "kill b2; kill b3; run 12s; produce one b1; heal kill b2; stop b2; kill b1; run 12s; \
+         show; heal stop b2; run 5s; show",
         expect![[r#"
             kill b2
             kill b3

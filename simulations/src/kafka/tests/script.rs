@@ -1,4 +1,5 @@
-//! Runs the commands of a script on one partition with three replicas, and compares the answers with the expected text.
+//! Runs the commands of a script on one partition with three replicas, and compares the answers
+//! with the expected text.
 #![cfg(test)]
 
 use std::fmt::Write as _;
@@ -9,8 +10,8 @@ use kafka_protocol::ResponseError;
 
 use super::lab::{Lab, usual};
 use crate::kafka::protocol::{
-    Acks, Answer, ClusterRequest, ElectionKind, Endpoint, FetchRequest, NewTopic, Reassignment, RecordId,
-    ReplicaAssignment, ReplicationFactorChange, Reply, Request,
+    Acks, Answer, ClusterRequest, ElectionKind, Endpoint, FetchRequest, NewTopic, Reassignment,
+    RecordId, ReplicaAssignment, ReplicationFactorChange, Reply, Request,
 };
 use crate::kafka::spec::{Settings, Version};
 use tanist_model::ids::{BrokerEpoch, BrokerId};
@@ -19,7 +20,12 @@ pub(super) fn check(version: Version, script: &str, expected: Expect) {
     check_set(version, script, expected, |_| {});
 }
 
-pub(super) fn check_set(version: Version, script: &str, expected: Expect, set: impl Fn(&mut Settings)) {
+pub(super) fn check_set(
+    version: Version,
+    script: &str,
+    expected: Expect,
+    set: impl Fn(&mut Settings),
+) {
     let mut spec = usual(version, 1);
     set(&mut spec.settings);
     let mut lab = Lab::new(&spec, 5);
@@ -38,7 +44,9 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
     let broker = || BrokerId(rest.trim_start_matches('b').parse().unwrap());
     let request = match word {
         "run" => {
-            lab.run(Duration::from_secs(rest.trim_end_matches('s').parse().unwrap()));
+            lab.run(Duration::from_secs(
+                rest.trim_end_matches('s').parse().unwrap(),
+            ));
             return String::new();
         }
         "heal" => {
@@ -49,7 +57,12 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
         "lost" => {
             return format!(
                 "{:?}",
-                lab.kafka.truth().lost_ranges().iter().map(|lost| lost.from..lost.to).collect::<Vec<_>>()
+                lab.kafka
+                    .truth()
+                    .lost_ranges()
+                    .iter()
+                    .map(|lost| lost.from..lost.to)
+                    .collect::<Vec<_>>()
             );
         }
         "alive" => return format!("{}", lab.kafka.truth().has_process(broker())),
@@ -66,25 +79,55 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
         "produce" => return produce(lab, partition, rest),
         "cluster" => {
             let endpoint = Endpoint::Broker(broker());
-            return describe_answer(lab.request(endpoint, Request::DescribeCluster, Duration::from_secs(1)));
+            return describe_answer(lab.request(
+                endpoint,
+                Request::DescribeCluster,
+                Duration::from_secs(1),
+            ));
         }
         "prefer" | "unclean" => {
-            let kind = if word == "prefer" { ElectionKind::Preferred } else { ElectionKind::Unclean };
-            Request::ElectLeaders { kind, partitions: vec![partition] }.into()
+            let kind = if word == "prefer" {
+                ElectionKind::Preferred
+            } else {
+                ElectionKind::Unclean
+            };
+            Request::ElectLeaders {
+                kind,
+                partitions: vec![partition],
+            }
+            .into()
         }
         "reorder" | "reorder-kept" => {
-            let ids = |list: &str| Some(list.split(',').map(|id| BrokerId(id.parse().unwrap())).collect());
-            let count =
-                if word == "reorder" { ReplicationFactorChange::Allowed } else { ReplicationFactorChange::Forbidden };
+            let ids = |list: &str| {
+                Some(
+                    list.split(',')
+                        .map(|id| BrokerId(id.parse().unwrap()))
+                        .collect(),
+                )
+            };
+            let count = if word == "reorder" {
+                ReplicationFactorChange::Allowed
+            } else {
+                ReplicationFactorChange::Forbidden
+            };
             Request::Reassign {
                 // Several lists are sent in one request.
-                reassignments: rest.split('+').map(|list| Reassignment { partition, replicas: ids(list) }).collect(),
+                reassignments: rest
+                    .split('+')
+                    .map(|list| Reassignment {
+                        partition,
+                        replicas: ids(list),
+                    })
+                    .collect(),
                 factor_change: count,
             }
             .into()
         }
         "cancel" => Request::Reassign {
-            reassignments: vec![Reassignment { partition, replicas: None }],
+            reassignments: vec![Reassignment {
+                partition,
+                replicas: None,
+            }],
             factor_change: ReplicationFactorChange::Allowed,
         }
         .into(),
@@ -96,20 +139,32 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
                 .registrations()
                 .get(&broker())
                 .map_or(BrokerEpoch(7), |registration| registration.epoch);
-            ClusterRequest::FenceBroker { broker: broker(), epoch }
+            ClusterRequest::FenceBroker {
+                broker: broker(),
+                epoch,
+            }
         }
         "fence-stale" => {
             let epoch = BrokerEpoch(lab.epoch(broker().0).0 - 1);
-            ClusterRequest::FenceBroker { broker: broker(), epoch }
+            ClusterRequest::FenceBroker {
+                broker: broker(),
+                epoch,
+            }
         }
         "unregister" => Request::UnregisterBroker(broker()).into(),
         "create" => ClusterRequest::CreateTopic(NewTopic {
             name: format!("made-{rest}"),
-            assignment: ReplicaAssignment::RoundRobin { partitions: 1, factor: rest.parse().unwrap() },
+            assignment: ReplicaAssignment::RoundRobin {
+                partitions: 1,
+                factor: rest.parse().unwrap(),
+            },
             min_isr: None,
         }),
         "delete" => ClusterRequest::DeleteTopic(partition.topic),
-        "min-isr" => ClusterRequest::SetMinIsr { topic: partition.topic, min_isr: rest.parse().unwrap() },
+        "min-isr" => ClusterRequest::SetMinIsr {
+            topic: partition.topic,
+            min_isr: rest.parse().unwrap(),
+        },
         _ => {
             lab.inject(command);
             return String::new();
@@ -120,12 +175,22 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
 
 fn produce(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str) -> String {
     let (acks, endpoint) = rest.split_once(' ').unwrap();
-    let acks = if acks == "all" { Acks::All } else { Acks::Leader };
+    let acks = if acks == "all" {
+        Acks::All
+    } else {
+        Acks::Leader
+    };
     let server = Endpoint::Broker(BrokerId(endpoint.trim_start_matches('b').parse().unwrap()));
     let record = RecordId(lab.now.0);
     describe_answer(lab.request(
         server,
-        ClusterRequest::Produce { partition, acks, record, preceding_records: 0, timeout: Duration::from_secs(1) },
+        ClusterRequest::Produce {
+            partition,
+            acks,
+            record,
+            preceding_records: 0,
+            timeout: Duration::from_secs(1),
+        },
         Duration::from_secs(2),
     ))
 }
@@ -134,22 +199,51 @@ fn produce(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str)
 fn fetch(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str) -> String {
     let words: Vec<&str> = rest.split(' ').collect();
     let leader_epoch = words.get(2).map(|epoch| epoch.parse().unwrap());
-    let fetch_request = FetchRequest { partition, offset: words[1].parse().unwrap(), leader_epoch };
+    let fetch_request = FetchRequest {
+        partition,
+        offset: words[1].parse().unwrap(),
+        leader_epoch,
+    };
     let endpoint = Endpoint::Broker(words[0].parse().unwrap());
-    describe_answer(lab.request(endpoint, ClusterRequest::Fetch(fetch_request), Duration::from_secs(1)))
+    describe_answer(lab.request(
+        endpoint,
+        ClusterRequest::Fetch(fetch_request),
+        Duration::from_secs(1),
+    ))
 }
 
 fn ids(list: &[BrokerId]) -> String {
-    list.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",")
+    list.iter()
+        .map(|id| id.0.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn show(lab: &Lab, partition: tanist_model::ids::PartitionId) -> String {
-    let Some(one) = lab.kafka.truth().partition(partition) else { return "no such partition".to_owned() };
-    let leader = one.leader.map_or("no leader".to_owned(), |leader| format!("{leader} leads"));
-    let lists = [("isr", &one.isr), ("elr", &one.elr), ("adding", &one.adding), ("removing", &one.removing)];
-    let fields = lists.iter().filter(|(name, list)| *name == "isr" || !list.is_empty());
-    let fields: Vec<String> = fields.map(|(name, list)| format!("{name} [{}]", ids(list))).collect();
-    format!("{leader} in {} of {}, {}", one.leader_epoch, ids(&one.replicas), fields.join(", "))
+    let Some(one) = lab.kafka.truth().partition(partition) else {
+        return "no such partition".to_owned();
+    };
+    let leader = one
+        .leader
+        .map_or("no leader".to_owned(), |leader| format!("{leader} leads"));
+    let lists = [
+        ("isr", &one.isr),
+        ("elr", &one.elr),
+        ("adding", &one.adding),
+        ("removing", &one.removing),
+    ];
+    let fields = lists
+        .iter()
+        .filter(|(name, list)| *name == "isr" || !list.is_empty());
+    let fields: Vec<String> = fields
+        .map(|(name, list)| format!("{name} [{}]", ids(list)))
+        .collect();
+    format!(
+        "{leader} in {} of {}, {}",
+        one.leader_epoch,
+        ids(&one.replicas),
+        fields.join(", ")
+    )
 }
 
 fn describe_answer(answer: Option<Answer>) -> String {
@@ -158,23 +252,48 @@ fn describe_answer(answer: Option<Answer>) -> String {
         Some(Answer::Error(code)) => code.to_string(),
         Some(Answer::Reply(Reply::Done)) => "done".to_owned(),
         Some(Answer::Reply(Reply::PartitionResults(outcomes))) => {
-            let one = |code: &Option<ResponseError>| code.map_or("done".to_owned(), |code| code.to_string());
+            let one = |code: &Option<ResponseError>| {
+                code.map_or("done".to_owned(), |code| code.to_string())
+            };
             outcomes.values().map(one).collect::<Vec<_>>().join(", ")
         }
-        Some(Answer::Reply(Reply::Reassignments(ongoing))) if ongoing.is_empty() => "nothing".to_owned(),
+        Some(Answer::Reply(Reply::Reassignments(ongoing))) if ongoing.is_empty() => {
+            "nothing".to_owned()
+        }
         Some(Answer::Reply(Reply::Reassignments(ongoing))) => {
             let one = ongoing.values().next().unwrap();
-            format!("{} adding {} removing {}", ids(&one.replicas), ids(&one.adding), ids(&one.removing))
+            format!(
+                "{} adding {} removing {}",
+                ids(&one.replicas),
+                ids(&one.adding),
+                ids(&one.removing)
+            )
         }
-        Some(Answer::Reply(Reply::Cluster { registered, .. })) => {
-            registered.iter().map(|(id, state)| format!("{id} {state}")).collect::<Vec<_>>().join(", ")
-        }
-        Some(Answer::Produced { offset, leader_epoch }) => format!("at {offset} in {leader_epoch}"),
+        Some(Answer::Reply(Reply::Cluster { registered, .. })) => registered
+            .iter()
+            .map(|(id, state)| format!("{id} {state}"))
+            .collect::<Vec<_>>()
+            .join(", "),
+        Some(Answer::Produced {
+            offset,
+            leader_epoch,
+        }) => format!("at {offset} in {leader_epoch}"),
         Some(Answer::Fetched(fetched)) => {
-            let epochs: String = fetched.epochs.iter().map(|(at, epoch)| format!(", from {at} in {epoch}")).collect();
-            format!("{} below {}{epochs}", fetched.records.len(), fetched.high_watermark)
+            let epochs: String = fetched
+                .epochs
+                .iter()
+                .map(|(at, epoch)| format!(", from {at} in {epoch}"))
+                .collect();
+            format!(
+                "{} below {}{epochs}",
+                fetched.records.len(),
+                fetched.high_watermark
+            )
         }
-        Some(Answer::PartitionLeader { leader, leader_epoch }) => {
+        Some(Answer::PartitionLeader {
+            leader,
+            leader_epoch,
+        }) => {
             let leader = leader.map_or("no leader".to_owned(), |leader| format!("{leader} leads"));
             format!("{leader} in {leader_epoch}")
         }

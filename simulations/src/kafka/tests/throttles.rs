@@ -8,8 +8,8 @@ use kafka_protocol::ResponseError;
 
 use super::lab::{Lab, secs, usual};
 use crate::kafka::protocol::{
-    Acks, Answer, ClusterRequest, Endpoint, Reassignment, RecordId, ReplicaAssignment, ReplicaSelection,
-    ReplicationFactorChange, Reply, Request, ThrottleRates, ThrottledReplicas,
+    Acks, Answer, ClusterRequest, Endpoint, Reassignment, RecordId, ReplicaAssignment,
+    ReplicaSelection, ReplicationFactorChange, Reply, Request, ThrottleRates, ThrottledReplicas,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
@@ -29,41 +29,89 @@ fn filled(version: Version) -> (Lab, PartitionId) {
     for number in 0..6 {
         let (acks, preceding_records, timeout) = (Acks::All, CHUNK - 1, secs(1.0));
         let record = RecordId(number);
-        let produce = ClusterRequest::Produce { partition, acks, record, preceding_records, timeout };
+        let produce = ClusterRequest::Produce {
+            partition,
+            acks,
+            record,
+            preceding_records,
+            timeout,
+        };
         let answer = lab.request(Endpoint::Broker(ONE), produce, secs(1.0));
         let expected = Offset(u64::from(CHUNK) * (number + 1) - 1);
-        assert!(matches!(answer, Some(Answer::Produced { offset, .. }) if offset == expected), "{answer:?}");
+        assert!(
+            matches!(answer, Some(Answer::Produced { offset, .. }) if offset == expected),
+            "{answer:?}"
+        );
     }
     (lab, partition)
 }
 
 fn all() -> ThrottledReplicas {
-    ThrottledReplicas { leader: ReplicaSelection::All, follower: ReplicaSelection::All }
+    ThrottledReplicas {
+        leader: ReplicaSelection::All,
+        follower: ReplicaSelection::All,
+    }
 }
 
-fn throttle(lab: &mut Lab, topic: PartitionId, throttled: ThrottledReplicas, broker: BrokerId, rates: ThrottleRates) {
-    let done = lab.admin(ClusterRequest::SetThrottledReplicas { topic: topic.topic, throttled });
+fn throttle(
+    lab: &mut Lab,
+    topic: PartitionId,
+    throttled: ThrottledReplicas,
+    broker: BrokerId,
+    rates: ThrottleRates,
+) {
+    let done = lab.admin(ClusterRequest::SetThrottledReplicas {
+        topic: topic.topic,
+        throttled,
+    });
     assert_eq!(done, Some(Answer::Reply(Reply::Done)));
-    assert_eq!(lab.admin(ClusterRequest::SetThrottleRates { broker, rates }), Some(Answer::Reply(Reply::Done)));
+    assert_eq!(
+        lab.admin(ClusterRequest::SetThrottleRates { broker, rates }),
+        Some(Answer::Reply(Reply::Done))
+    );
 }
 
 fn add_broker_two(lab: &mut Lab, partition: PartitionId) {
-    let reassignments = vec![Reassignment { partition, replicas: Some(vec![ONE, TWO]) }];
-    lab.admin(Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed });
+    let reassignments = vec![Reassignment {
+        partition,
+        replicas: Some(vec![ONE, TWO]),
+    }];
+    lab.admin(Request::Reassign {
+        reassignments,
+        factor_change: ReplicationFactorChange::Allowed,
+    });
 }
 
-/// Waits until broker 2 has joined the ISR. Returns when its log grew, and when it joined or `None`.
-fn joined(lab: &mut Lab, partition: PartitionId, timeout_s: f64) -> (Vec<Duration>, Option<Duration>) {
+/// Waits until broker 2 has joined the ISR. Returns when its log grew, and when it joined or
+/// `None`.
+fn joined(
+    lab: &mut Lab,
+    partition: PartitionId,
+    timeout_s: f64,
+) -> (Vec<Duration>, Option<Duration>) {
     let began = lab.now;
     let (mut grew, mut last) = (Vec::new(), Offset(0));
     while lab.now.since(began) < secs(timeout_s) {
         lab.run(Duration::from_millis(50));
         let took = lab.now.since(began);
-        if lab.kafka.truth().partition(partition).unwrap().isr.contains(&TWO) {
+        if lab
+            .kafka
+            .truth()
+            .partition(partition)
+            .unwrap()
+            .isr
+            .contains(&TWO)
+        {
             return (grew, Some(took));
         }
-        let answer = lab.request(Endpoint::Broker(TWO), ClusterRequest::ListOffsets(vec![partition]), secs(1.0));
-        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else { panic!("{answer:?}") };
+        let answer = lab.request(
+            Endpoint::Broker(TWO),
+            ClusterRequest::ListOffsets(vec![partition]),
+            secs(1.0),
+        );
+        let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
+            panic!("{answer:?}")
+        };
         let end = ends[0].1.map_or(last, |end| end.offset);
         if end != last {
             grew.push(took);
@@ -73,7 +121,8 @@ fn joined(lab: &mut Lab, partition: PartitionId, timeout_s: f64) -> (Vec<Duratio
     (grew, None)
 }
 
-/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/kafka/wire.rs` repeats the first measurement.
+/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/kafka/wire.rs` repeats the first
+/// measurement.
 #[test]
 fn copy_times_under_a_throttle_match_measurements() {
     for (rate, within, least, most) in [
@@ -83,11 +132,21 @@ fn copy_times_under_a_throttle_match_measurements() {
         (Some(20_000), 90.0, 54.0, 58.0),
     ] {
         for both in [
-            ThrottleRates { leader_bytes_per_s: rate, follower_bytes_per_s: None },
-            ThrottleRates { leader_bytes_per_s: None, follower_bytes_per_s: rate },
+            ThrottleRates {
+                leader_bytes_per_s: rate,
+                follower_bytes_per_s: None,
+            },
+            ThrottleRates {
+                leader_bytes_per_s: None,
+                follower_bytes_per_s: rate,
+            },
         ] {
             let (mut lab, partition) = filled(Version::V4_3);
-            let broker = if both.leader_bytes_per_s.is_some() { ONE } else { TWO };
+            let broker = if both.leader_bytes_per_s.is_some() {
+                ONE
+            } else {
+                TWO
+            };
             throttle(&mut lab, partition, all(), broker, both);
             add_broker_two(&mut lab, partition);
             let (grew, took) = joined(&mut lab, partition, within);
@@ -107,30 +166,50 @@ fn throttle_of_one_byte_per_second_stops_the_copy() {
         partition,
         all(),
         ONE,
-        ThrottleRates { leader_bytes_per_s: Some(1), follower_bytes_per_s: None },
+        ThrottleRates {
+            leader_bytes_per_s: Some(1),
+            follower_bytes_per_s: None,
+        },
     );
     add_broker_two(&mut lab, partition);
     assert_eq!(joined(&mut lab, partition, 120.0), (vec![], None));
     throttle(&mut lab, partition, all(), ONE, ThrottleRates::default());
     let (_, took) = joined(&mut lab, partition, 5.0);
-    assert!(took.is_some_and(|took| took < secs(1.0)), "without a throttle, the copy continues at once: {took:?}");
+    assert!(
+        took.is_some_and(|took| took < secs(1.0)),
+        "without a throttle, the copy continues at once: {took:?}"
+    );
 }
 
 #[test]
 fn only_listed_replicas_are_throttled() {
     let listed = |partition: i32| ReplicaSelection::Listed(BTreeSet::from([(partition, ONE)]));
-    for (leader, blocked) in [(listed(0), true), (listed(1), false), (ReplicaSelection::None, false)] {
+    for (leader, blocked) in [
+        (listed(0), true),
+        (listed(1), false),
+        (ReplicaSelection::None, false),
+    ] {
         let (mut lab, partition) = filled(Version::V4_3);
-        let throttled = ThrottledReplicas { leader, follower: ReplicaSelection::None };
+        let throttled = ThrottledReplicas {
+            leader,
+            follower: ReplicaSelection::None,
+        };
         throttle(
             &mut lab,
             partition,
             throttled.clone(),
             ONE,
-            ThrottleRates { leader_bytes_per_s: Some(1), follower_bytes_per_s: None },
+            ThrottleRates {
+                leader_bytes_per_s: Some(1),
+                follower_bytes_per_s: None,
+            },
         );
         add_broker_two(&mut lab, partition);
-        assert_eq!(joined(&mut lab, partition, 20.0).1.is_none(), blocked, "{throttled:?}");
+        assert_eq!(
+            joined(&mut lab, partition, 20.0).1.is_none(),
+            blocked,
+            "{throttled:?}"
+        );
     }
 }
 
@@ -151,13 +230,31 @@ fn replica_never_catches_up_if_writes_exceed_the_throttle() {
             partition,
             all(),
             ONE,
-            ThrottleRates { leader_bytes_per_s: Some(1_000_000), follower_bytes_per_s: None },
+            ThrottleRates {
+                leader_bytes_per_s: Some(1_000_000),
+                follower_bytes_per_s: None,
+            },
         );
-        let reassignments = vec![Reassignment { partition, replicas: Some(vec![ONE, BrokerId(3), TWO]) }];
-        lab.admin(Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed });
-        assert_eq!(joined(&mut lab, partition, 300.0).1.is_some(), ends, "{writes} records per second");
+        let reassignments = vec![Reassignment {
+            partition,
+            replicas: Some(vec![ONE, BrokerId(3), TWO]),
+        }];
+        lab.admin(Request::Reassign {
+            reassignments,
+            factor_change: ReplicationFactorChange::Allowed,
+        });
+        assert_eq!(
+            joined(&mut lab, partition, 300.0).1.is_some(),
+            ends,
+            "{writes} records per second"
+        );
         assert!(
-            lab.kafka.truth().partition(partition).unwrap().isr.contains(&BrokerId(3)),
+            lab.kafka
+                .truth()
+                .partition(partition)
+                .unwrap()
+                .isr
+                .contains(&BrokerId(3)),
             "broker 3 stays in the ISR"
         );
     }
@@ -173,26 +270,57 @@ fn throttle_does_not_delay_reorder_and_election() {
             partition,
             all(),
             broker,
-            ThrottleRates { leader_bytes_per_s: Some(1), follower_bytes_per_s: Some(1) },
+            ThrottleRates {
+                leader_bytes_per_s: Some(1),
+                follower_bytes_per_s: Some(1),
+            },
         );
     }
     lab.reorder(&[2, 1, 3]);
     lab.prefer();
     lab.run(secs(0.2));
-    assert_eq!(lab.kafka.truth().partition(partition).unwrap().leader, Some(TWO));
+    assert_eq!(
+        lab.kafka.truth().partition(partition).unwrap().leader,
+        Some(TWO)
+    );
 }
 
 #[test]
 fn broker_refuses_settings_of_other_brokers() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 5);
-    let rates = ThrottleRates { leader_bytes_per_s: Some(5), follower_bytes_per_s: None };
-    let set_rates = |lab: &mut Lab, endpoint, broker| {
-        lab.request(endpoint, ClusterRequest::SetThrottleRates { broker, rates }, secs(2.0))
+    let rates = ThrottleRates {
+        leader_bytes_per_s: Some(5),
+        follower_bytes_per_s: None,
     };
-    assert_eq!(set_rates(&mut lab, Endpoint::Broker(ONE), ONE), Some(Answer::Reply(Reply::Done)));
-    assert_eq!(set_rates(&mut lab, Endpoint::Broker(TWO), ONE), Some(Answer::Error(ResponseError::InvalidRequest)));
-    let unregistered = lab.admin(ClusterRequest::SetThrottleRates { broker: BrokerId(9), rates });
-    assert_eq!(unregistered, Some(Answer::Error(ResponseError::BrokerIdNotRegistered)));
-    let unknown = ClusterRequest::SetThrottledReplicas { topic: tanist_model::ids::TopicId([9; 16]), throttled: all() };
-    assert_eq!(lab.admin(unknown), Some(Answer::Error(ResponseError::UnknownTopicOrPartition)));
+    let set_rates = |lab: &mut Lab, endpoint, broker| {
+        lab.request(
+            endpoint,
+            ClusterRequest::SetThrottleRates { broker, rates },
+            secs(2.0),
+        )
+    };
+    assert_eq!(
+        set_rates(&mut lab, Endpoint::Broker(ONE), ONE),
+        Some(Answer::Reply(Reply::Done))
+    );
+    assert_eq!(
+        set_rates(&mut lab, Endpoint::Broker(TWO), ONE),
+        Some(Answer::Error(ResponseError::InvalidRequest))
+    );
+    let unregistered = lab.admin(ClusterRequest::SetThrottleRates {
+        broker: BrokerId(9),
+        rates,
+    });
+    assert_eq!(
+        unregistered,
+        Some(Answer::Error(ResponseError::BrokerIdNotRegistered))
+    );
+    let unknown = ClusterRequest::SetThrottledReplicas {
+        topic: tanist_model::ids::TopicId([9; 16]),
+        throttled: all(),
+    };
+    assert_eq!(
+        lab.admin(unknown),
+        Some(Answer::Error(ResponseError::UnknownTopicOrPartition))
+    );
 }

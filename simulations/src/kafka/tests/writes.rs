@@ -1,4 +1,5 @@
-//! Tests which writes each fault stops. A write with `acks=1` needs only its leader, and one with `acks=all` its follower too.
+//! Tests which writes each fault stops. A write with `acks=1` needs only its leader, and one with
+//! `acks=all` its follower too.
 #![cfg(test)]
 
 use std::time::Duration;
@@ -7,7 +8,8 @@ use expect_test::{Expect, expect};
 
 use super::lab::{Lab, secs};
 use crate::kafka::protocol::{
-    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId, ReplicaAssignment,
+    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId,
+    ReplicaAssignment,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -17,7 +19,8 @@ const WRITE_DELAY: Duration = Duration::from_secs(7);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the first leader and the follower of a partition. The six partitions cover each pair of three brokers.
+/// Returns the first leader and the follower of a partition. The six partitions cover each pair of
+/// three brokers.
 fn pair(number: i32) -> (i32, i32) {
     let leader = number / 2;
     (leader + 1, (leader + 1 + number % 2) % 3 + 1)
@@ -25,16 +28,33 @@ fn pair(number: i32) -> (i32, i32) {
 
 fn produce(lab: &mut Lab, partition: PartitionId, acks: Acks) -> CallId {
     let record = RecordId(lab.now.0);
-    let request = ClusterRequest::Produce { partition, acks, record, preceding_records: 0, timeout: WRITE_TIMEOUT };
-    let client = u32::try_from(partition.number).unwrap() + if acks == Acks::All { 1_000 } else { 2_000 };
-    lab.send(Client::Application(client), Endpoint::Broker(BrokerId(pair(partition.number).0)), request)
+    let request = ClusterRequest::Produce {
+        partition,
+        acks,
+        record,
+        preceding_records: 0,
+        timeout: WRITE_TIMEOUT,
+    };
+    let client =
+        u32::try_from(partition.number).unwrap() + if acks == Acks::All { 1_000 } else { 2_000 };
+    lab.send(
+        Client::Application(client),
+        Endpoint::Broker(BrokerId(pair(partition.number).0)),
+        request,
+    )
 }
 
 fn failed_writes(lab: &mut Lab) -> String {
     let partitions = lab.partitions();
     let calls: Vec<(i32, CallId, CallId)> = partitions
         .iter()
-        .map(|id| (id.number, produce(lab, *id, Acks::Leader), produce(lab, *id, Acks::All)))
+        .map(|id| {
+            (
+                id.number,
+                produce(lab, *id, Acks::Leader),
+                produce(lab, *id, Acks::All),
+            )
+        })
         .collect();
     lab.run(WRITE_TIMEOUT);
     let succeeded = |call: &CallId| {
@@ -59,12 +79,18 @@ fn failed_writes(lab: &mut Lab) -> String {
     if failed_pairs.is_empty() {
         failed_pairs.push("none".to_owned());
     }
-    format!("acks=1 fails: {}; only acks=all fails: {}", failed_leaders.join(" "), failed_pairs.join(" "))
+    format!(
+        "acks=1 fails: {}; only acks=all fails: {}",
+        failed_leaders.join(" "),
+        failed_pairs.join(" ")
+    )
 }
 
 fn cluster_of_pairs(version: Version) -> ClusterSpec {
     let mut spec = ClusterSpec::usual(version, 3).with_topic("pairs", 6, 2);
-    let pairs = (0..6).map(pair).map(|(leader, follower)| vec![BrokerId(leader), BrokerId(follower)]);
+    let pairs = (0..6)
+        .map(pair)
+        .map(|(leader, follower)| vec![BrokerId(leader), BrokerId(follower)]);
     spec.topics[0].assignment = ReplicaAssignment::Explicit(pairs.collect());
     spec.topics[0].min_isr = Some(2);
     spec
@@ -90,7 +116,10 @@ fn check(version: Version, expected: &Expect) {
     ] {
         let mut lab = Lab::new(&cluster_of_pairs(version), 5);
         let before = failed_writes(&mut lab);
-        assert_eq!(before, "acks=1 fails: none; only acks=all fails: none", "{fault}");
+        assert_eq!(
+            before, "acks=1 fails: none; only acks=all fails: none",
+            "{fault}"
+        );
         lab.run(secs(1.0));
         if fault != "nothing" {
             lab.inject(fault);

@@ -27,38 +27,59 @@ impl BugInjector {
             | (InjectedBug::IgnoresPauseFile, Event::PauseFile(_))
             | (
                 InjectedBug::IgnoresClosedConnections,
-                Event::Observed(Observation { fact: Fact::Connection { .. }, .. }),
+                Event::Observed(Observation {
+                    fact: Fact::Connection { .. },
+                    ..
+                }),
             ) => Vec::new(),
-            (InjectedBug::StaleTopology, Event::Observed(Observation { fact: Fact::Topology(_), .. }))
-                if STALE_TOPOLOGY_AFTER_EVENTS < self.events_seen =>
-            {
-                Vec::new()
-            }
+            (
+                InjectedBug::StaleTopology,
+                Event::Observed(Observation {
+                    fact: Fact::Topology(_),
+                    ..
+                }),
+            ) if STALE_TOPOLOGY_AFTER_EVENTS < self.events_seen => Vec::new(),
             (InjectedBug::SkipsRecords, event @ Event::Committed { .. }) => {
                 self.events_seen = self.events_seen.wrapping_add(1);
-                let skips = self.me == NodeId(2) && self.events_seen.checked_rem(SKIP_EVERY_RECORDS) == Some(0);
+                let skips = self.me == NodeId(2)
+                    && self.events_seen.checked_rem(SKIP_EVERY_RECORDS) == Some(0);
                 if skips { Vec::new() } else { vec![event] }
             }
-            (InjectedBug::KeepsLeading, Event::Role(NodeRole::Follower { .. } | NodeRole::Leaderless(_)))
-                if self.leading_term.is_some() =>
-            {
+            (
+                InjectedBug::KeepsLeading,
+                Event::Role(NodeRole::Follower { .. } | NodeRole::Leaderless(_)),
+            ) if self.leading_term.is_some() => Vec::new(),
+            (InjectedBug::KeepsLeading, Event::ProposalDropped) if self.leading_term.is_some() => {
                 Vec::new()
             }
-            (InjectedBug::KeepsLeading, Event::ProposalDropped) if self.leading_term.is_some() => Vec::new(),
             (bug, Event::Reported { from, mut report }) => {
                 for observation in report.report.brokers.values_mut() {
-                    observation.gray_failure = observation.gray_failure.and_then(|seen| alter_gray_vote(bug, seen));
+                    observation.gray_failure = observation
+                        .gray_failure
+                        .and_then(|seen| alter_gray_vote(bug, seen));
                 }
                 vec![Event::Reported { from, report }]
             }
-            (InjectedBug::OneRefusalCountsTwice, Event::Observed(observation)) => double_refusal(observation),
+            (InjectedBug::OneRefusalCountsTwice, Event::Observed(observation)) => {
+                double_refusal(observation)
+            }
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
-                if let Fact::Connection { broker, event: ConnectionEvent::Refused, .. } = &observation.fact {
+                if let Fact::Connection {
+                    broker,
+                    event: ConnectionEvent::Refused,
+                    ..
+                } = &observation.fact
+                {
                     self.refusing_broker = Some(*broker);
                 }
-                if let (Fact::Quorum(reading), Some(refusing)) = (&mut observation.fact, self.refusing_broker) {
+                if let (Fact::Quorum(reading), Some(refusing)) =
+                    (&mut observation.fact, self.refusing_broker)
+                {
                     let highest = reading.log_ends.values().copied().max().unwrap_or_default();
-                    let others = reading.log_ends.iter_mut().filter(|(broker, _)| **broker != refusing);
+                    let others = reading
+                        .log_ends
+                        .iter_mut()
+                        .filter(|(broker, _)| **broker != refusing);
                     others.for_each(|(_, position)| *position = highest);
                 }
                 vec![Event::Observed(observation)]
@@ -67,17 +88,40 @@ impl BugInjector {
                 self.hide_signs_of_life(&mut observation.fact);
                 vec![Event::Observed(observation)]
             }
-            (InjectedBug::MissingReviewApproves, Event::Reviewed { incident, plan, review }) => {
-                vec![Event::Reviewed { incident, plan, review: Box::new(approve_if_missing(*review)) }]
+            (
+                InjectedBug::MissingReviewApproves,
+                Event::Reviewed {
+                    incident,
+                    plan,
+                    review,
+                },
+            ) => {
+                vec![Event::Reviewed {
+                    incident,
+                    plan,
+                    review: Box::new(approve_if_missing(*review)),
+                }]
             }
-            (InjectedBug::IgnoresStepFailures, Event::StepFinished { operation, mut result }) => {
+            (
+                InjectedBug::IgnoresStepFailures,
+                Event::StepFinished {
+                    operation,
+                    mut result,
+                },
+            ) => {
                 if !matches!(result.status, StepStatus::Done { .. } | StepStatus::DryRun) {
-                    result.status = StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() };
+                    result.status = StepStatus::Done {
+                        applied: PartitionSet::default(),
+                        refused: Vec::new(),
+                    };
                 }
                 vec![Event::StepFinished { operation, result }]
             }
             (InjectedBug::SkipsVerification, Event::StepFinished { operation, result })
-                if self.early_step.as_ref().is_some_and(|early| early.operation_id == operation) =>
+                if self
+                    .early_step
+                    .as_ref()
+                    .is_some_and(|early| early.operation_id == operation) =>
             {
                 if let Some(early) = self.early_step.as_mut() {
                     early.result = Some(result);
@@ -95,7 +139,14 @@ impl BugInjector {
 
     fn hide_signs_of_life(&mut self, fact: &mut Fact) {
         match (fact, self.silent_broker) {
-            (Fact::Ping { broker, outcome: PingOutcome::TimedOut { .. }, .. }, _) => self.silent_broker = Some(*broker),
+            (
+                Fact::Ping {
+                    broker,
+                    outcome: PingOutcome::TimedOut { .. },
+                    ..
+                },
+                _,
+            ) => self.silent_broker = Some(*broker),
             (Fact::Quorum(reading), Some(silent)) => {
                 reading.log_ends.remove(&silent);
             }
@@ -118,8 +169,15 @@ impl BugInjector {
                     NodeRole::Follower { .. } | NodeRole::Leaderless(_) => None,
                 };
             }
-            Event::Observed(Observation { fact: Fact::Topology(reading), .. }) => {
-                let names = reading.topology.topics.values().map(|topic| topic.name.as_str());
+            Event::Observed(Observation {
+                fact: Fact::Topology(reading),
+                ..
+            }) => {
+                let names = reading
+                    .topology
+                    .topics
+                    .values()
+                    .map(|topic| topic.name.as_str());
                 self.topic_names = names.collect::<Vec<_>>().join(" ");
             }
             _ => {}
@@ -133,20 +191,47 @@ fn alter_gray_vote(bug: InjectedBug, seen: GrayFailure) -> Option<GrayFailure> {
         | (InjectedBug::MissesCutOffFollowers, FindingKind::FollowersCutOff)
         | (InjectedBug::MissesSlowFollowers, FindingKind::SlowFollower)
         | (InjectedBug::MissesStoppedWrites, FindingKind::ClientWritesStopped) => None,
-        (InjectedBug::ConfusesGrayFailures, _) => Some(GrayFailure { kind: FindingKind::DiskStalled, ..seen }),
+        (InjectedBug::ConfusesGrayFailures, _) => Some(GrayFailure {
+            kind: FindingKind::DiskStalled,
+            ..seen
+        }),
         _ => Some(seen),
     }
 }
 
 /// Reports the first refused connection as two.
 fn double_refusal(observation: Observation) -> Vec<Event> {
-    let twice = matches!(observation.fact, Fact::Connection { event: ConnectionEvent::Closed, .. });
+    let twice = matches!(
+        observation.fact,
+        Fact::Connection {
+            event: ConnectionEvent::Closed,
+            ..
+        }
+    );
     let mut events = vec![Event::Observed(observation.clone())];
-    if let (true, Fact::Connection { broker, listener: path, .. }) = (twice, &observation.fact) {
-        let fact = Fact::Connection { broker: *broker, listener: path.clone(), event: ConnectionEvent::Refused };
+    if let (
+        true,
+        Fact::Connection {
+            broker,
+            listener: path,
+            ..
+        },
+    ) = (twice, &observation.fact)
+    {
+        let fact = Fact::Connection {
+            broker: *broker,
+            listener: path.clone(),
+            event: ConnectionEvent::Refused,
+        };
         events.extend([
-            Event::Observed(Observation { at: observation.at, fact: fact.clone() }),
-            Event::Observed(Observation { at: observation.at, fact }),
+            Event::Observed(Observation {
+                at: observation.at,
+                fact: fact.clone(),
+            }),
+            Event::Observed(Observation {
+                at: observation.at,
+                fact,
+            }),
         ]);
     }
     events
@@ -154,8 +239,17 @@ fn double_refusal(observation: Observation) -> Vec<Event> {
 
 /// Turns a missing review into an approval.
 fn approve_if_missing(review: Review) -> Review {
-    let ReviewAnswer::NoReview(_) = review.answer else { return review };
-    let said =
-        ModelReply { because: Vec::new(), verdict: ReviewVerdict::Approve, comment: String::new(), breaks: None };
-    Review { answer: ReviewAnswer::Valid(said), ..review }
+    let ReviewAnswer::NoReview(_) = review.answer else {
+        return review;
+    };
+    let said = ModelReply {
+        because: Vec::new(),
+        verdict: ReviewVerdict::Approve,
+        comment: String::new(),
+        breaks: None,
+    };
+    Review {
+        answer: ReviewAnswer::Valid(said),
+        ..review
+    }
 }

@@ -11,7 +11,9 @@ use tanist_model::chain::chunk::{Assembler, to_entries};
 use tanist_model::change::{ChangeRecord, ChangeStep};
 use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Action, Move, Origin, Plan};
-use tanist_model::record::{Body, DecidedAction, Decision, FailoverStage, Inaction, Record, Resolution};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, FailoverStage, Inaction, Record, Resolution,
+};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 
@@ -25,8 +27,12 @@ const COOL_DOWN: Duration = Duration::from_secs(300);
 
 pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<Record> {
     let mut assembler = Assembler::default();
-    let whole = entries.iter().filter_map(|entry| assembler.push_entry(entry).ok().flatten());
-    whole.filter_map(|bytes| from_canonical_bytes(&bytes).ok()).collect()
+    let whole = entries
+        .iter()
+        .filter_map(|entry| assembler.push_entry(entry).ok().flatten());
+    whole
+        .filter_map(|bytes| from_canonical_bytes(&bytes).ok())
+        .collect()
 }
 
 pub(super) fn encode(record: &Record) -> Option<Vec<Vec<u8>>> {
@@ -39,14 +45,20 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
         InjectedBug::ObserveModeActs => {
             |record| force_act(record, |verdict| matches!(verdict, DecidedAction::WouldAct))
         }
-        InjectedBug::SkipsApproval => {
-            |record| force_act(record, |verdict| matches!(verdict, DecidedAction::AwaitApproval { .. }))
-        }
-        InjectedBug::IgnoresGuard => {
-            |record| force_act(record, |verdict| matches!(verdict, DecidedAction::DoNothing(Inaction::Held(_))))
-        }
+        InjectedBug::SkipsApproval => |record| {
+            force_act(record, |verdict| {
+                matches!(verdict, DecidedAction::AwaitApproval { .. })
+            })
+        },
+        InjectedBug::IgnoresGuard => |record| {
+            force_act(record, |verdict| {
+                matches!(verdict, DecidedAction::DoNothing(Inaction::Held(_)))
+            })
+        },
         InjectedBug::IgnoresScore => choose_other_replica,
-        InjectedBug::WallClockLogTime => |record| record.at = LogTime(record.wall_ms.saturating_sub(WALL_START_MS)),
+        InjectedBug::WallClockLogTime => {
+            |record| record.at = LogTime(record.wall_ms.saturating_sub(WALL_START_MS))
+        }
         InjectedBug::ClosesBeforeFailback => close_before_failback,
         InjectedBug::UnverifiedOutcomes => drop_verification,
         InjectedBug::DropsReplicas => drop_replicas,
@@ -57,71 +69,127 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
     all.iter_mut().for_each(rewrites);
     if bug == InjectedBug::ReopensIncidents {
         // Append the copies, because records refer to others in the batch by position.
-        let opened: Vec<Record> =
-            all.iter().filter(|record| matches!(record.body, Body::IncidentOpened(_))).cloned().collect();
-        all.extend(opened.iter().flat_map(|record| std::iter::repeat_n(record.clone(), REOPENED_TIMES)));
+        let opened: Vec<Record> = all
+            .iter()
+            .filter(|record| matches!(record.body, Body::IncidentOpened(_)))
+            .cloned()
+            .collect();
+        all.extend(
+            opened
+                .iter()
+                .flat_map(|record| std::iter::repeat_n(record.clone(), REOPENED_TIMES)),
+        );
     }
-    all.iter().map(encode).collect::<Option<Vec<_>>>().map(|entries| entries.into_iter().flatten().collect())
+    all.iter()
+        .map(encode)
+        .collect::<Option<Vec<_>>>()
+        .map(|entries| entries.into_iter().flatten().collect())
 }
 
 /// Changes a decision into one that acts.
 fn force_act(record: &mut Record, from: fn(&DecidedAction) -> bool) {
-    let Body::Decided(decision) = &mut record.body else { return };
+    let Body::Decided(decision) = &mut record.body else {
+        return;
+    };
     if from(&decision.verdict) && decision.plan.is_some() {
         let until = decision.snapshot.taken_at.plus(COOL_DOWN);
-        decision.verdict = DecidedAction::Act { valid_for: INJECTED_LEASE, cool_down_until: until };
+        decision.verdict = DecidedAction::Act {
+            valid_for: INJECTED_LEASE,
+            cool_down_until: until,
+        };
     }
 }
 
 fn choose_other_replica(record: &mut Record) {
-    let Body::Decided(decision) = &mut record.body else { return };
-    let Decision { plan: Some(plan), snapshot, verdict: DecidedAction::Act { .. }, .. } = decision.as_mut() else {
+    let Body::Decided(decision) = &mut record.body else {
         return;
     };
-    let Origin::Finding { broker, .. } = plan.origin else { return };
+    let Decision {
+        plan: Some(plan),
+        snapshot,
+        verdict: DecidedAction::Act { .. },
+        ..
+    } = decision.as_mut()
+    else {
+        return;
+    };
+    let Origin::Finding { broker, .. } = plan.origin else {
+        return;
+    };
     for step in &mut plan.steps {
-        let (Action::ReorderAndElect { moves } | Action::RemoveFromIsr { moves, .. }) = &mut step.action else {
+        let (Action::ReorderAndElect { moves } | Action::RemoveFromIsr { moves, .. }) =
+            &mut step.action
+        else {
             continue;
         };
-        moves.iter_mut().for_each(|moved| swap_target(moved, broker, snapshot));
+        moves
+            .iter_mut()
+            .for_each(|moved| swap_target(moved, broker, snapshot));
     }
-    decision.plan_digest = decision.plan.as_ref().map(|plan| plan_digest(&Plan { parent: None, ..plan.clone() }));
+    decision.plan_digest = decision.plan.as_ref().map(|plan| {
+        plan_digest(&Plan {
+            parent: None,
+            ..plan.clone()
+        })
+    });
 }
 
 /// Makes another in-sync replica the new leader.
 fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
     let known = &snapshot.topology.partitions;
     let in_sync = |broker: &BrokerId| {
-        one.partitions.iter().all(|id| known.get(&id).is_some_and(|partition| partition.isr.contains(broker)))
+        one.partitions.iter().all(|id| {
+            known
+                .get(&id)
+                .is_some_and(|partition| partition.isr.contains(broker))
+        })
     };
     let old = one.new_leader;
-    let other = one.new_replicas.iter().position(|broker| ![not, old].contains(broker) && in_sync(broker));
-    if let (Some(other), Some(first)) = (other, one.new_replicas.iter().position(|broker| *broker == old)) {
+    let other = one
+        .new_replicas
+        .iter()
+        .position(|broker| ![not, old].contains(broker) && in_sync(broker));
+    if let (Some(other), Some(first)) = (
+        other,
+        one.new_replicas.iter().position(|broker| *broker == old),
+    ) {
         one.new_replicas.swap(first, other);
         one.new_leader = one.new_replicas.get(first).copied().unwrap_or(old);
     }
 }
 
 fn close_before_failback(record: &mut Record) {
-    let Body::Decided(decision) = &record.body else { return };
+    let Body::Decided(decision) = &record.body else {
+        return;
+    };
     let gives_back = |plan: &Plan| matches!(plan.origin, Origin::Failback { .. });
-    if matches!(decision.verdict, DecidedAction::Act { .. }) && decision.plan.as_ref().is_some_and(gives_back) {
-        record.body = Body::IncidentClosed { resolution: Resolution::Recovered };
+    if matches!(decision.verdict, DecidedAction::Act { .. })
+        && decision.plan.as_ref().is_some_and(gives_back)
+    {
+        record.body = Body::IncidentClosed {
+            resolution: Resolution::Recovered,
+        };
     }
 }
 
 fn drop_verification(record: &mut Record) {
     if let Body::Outcome(outcome) = &mut record.body {
-        outcome.timeline.retain(|mark| mark.stage != FailoverStage::Verified);
+        outcome
+            .timeline
+            .retain(|mark| mark.stage != FailoverStage::Verified);
     }
 }
 
 /// Removes a replica of each partition from the plan of a change.
 fn drop_replicas(record: &mut Record) {
-    let Body::Change(ChangeRecord::Requested { plan, .. }) = &mut record.body else { return };
+    let Body::Change(ChangeRecord::Requested { plan, .. }) = &mut record.body else {
+        return;
+    };
     for step in &mut Arc::make_mut(plan).steps {
         if let ChangeStep::Reassign { partitions } = step {
-            partitions.iter_mut().for_each(|change| change.to.truncate(change.to.len().saturating_sub(1)));
+            partitions
+                .iter_mut()
+                .for_each(|change| change.to.truncate(change.to.len().saturating_sub(1)));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Tests the probe with fake brokers that hang, refuse or close connections, throttle, or belong to another cluster.
+//! Tests the probe with fake brokers that hang, refuse or close connections, throttle, or belong to
+//! another cluster.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,7 +13,9 @@ use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe};
 use crate::ports::Probe;
 use tanist_model::ids::{BrokerId, ClusterId};
-use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest};
+use tanist_model::observation::{
+    ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest,
+};
 use tanist_model::time::Timestamp;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -52,11 +55,20 @@ impl Fakes {
             let requests = Arc::new(AtomicU32::new(0));
             let (endpoints, request_count) = (Arc::clone(&addresses), Arc::clone(&requests));
             let listening = FakeBroker::start(move |peer| {
-                serve(peer, modes.clone(), Arc::clone(&endpoints), Arc::clone(&request_count))
+                serve(
+                    peer,
+                    modes.clone(),
+                    Arc::clone(&endpoints),
+                    Arc::clone(&request_count),
+                )
             })
             .await;
             addresses.lock().unwrap().push(listening.endpoint.clone());
-            brokers.push(Fake { mode, requests, listening: Some(listening) });
+            brokers.push(Fake {
+                mode,
+                requests,
+                listening: Some(listening),
+            });
         }
         Self { brokers, addresses }
     }
@@ -184,7 +196,10 @@ struct Watch {
 
 impl Watch {
     fn start(options: KafkaOptions) -> Self {
-        Self { probe: KafkaProbe::start(options), observations: Vec::new() }
+        Self {
+            probe: KafkaProbe::start(options),
+            observations: Vec::new(),
+        }
     }
 
     async fn until<T>(&mut self, mut matches: impl FnMut(&Observation) -> Option<T>) -> T {
@@ -196,7 +211,11 @@ impl Watch {
             if let Some(result) = result {
                 return result;
             }
-            assert!(self.observations.len() < 2_000, "no match; last observation: {:?}", self.observations.last());
+            assert!(
+                self.observations.len() < 2_000,
+                "no match; last observation: {:?}",
+                self.observations.last()
+            );
         }
     }
 
@@ -212,29 +231,52 @@ impl Watch {
     }
 
     fn any<T>(&self, matches: impl Fn(&Observation) -> Option<T>) -> bool {
-        self.observations.iter().any(|observation| matches(observation).is_some())
+        self.observations
+            .iter()
+            .any(|observation| matches(observation).is_some())
     }
 }
 
 fn answered(observation: &Observation, id: i32) -> Option<Timestamp> {
-    let Fact::Ping { broker, outcome: PingOutcome::Answered { .. }, sent_at, .. } = &observation.fact else {
+    let Fact::Ping {
+        broker,
+        outcome: PingOutcome::Answered { .. },
+        sent_at,
+        ..
+    } = &observation.fact
+    else {
         return None;
     };
     (broker.0 == id).then_some(*sent_at)
 }
 
 fn timed_out(observation: &Observation, id: i32) -> Option<Timestamp> {
-    let Fact::Ping { broker, outcome: PingOutcome::TimedOut { .. }, .. } = &observation.fact else { return None };
+    let Fact::Ping {
+        broker,
+        outcome: PingOutcome::TimedOut { .. },
+        ..
+    } = &observation.fact
+    else {
+        return None;
+    };
     (broker.0 == id).then_some(observation.at)
 }
 
-fn connection_event(observation: &Observation, id: i32, expected: ConnectionEvent) -> Option<Timestamp> {
-    let Fact::Connection { broker, event, .. } = &observation.fact else { return None };
+fn connection_event(
+    observation: &Observation,
+    id: i32,
+    expected: ConnectionEvent,
+) -> Option<Timestamp> {
+    let Fact::Connection { broker, event, .. } = &observation.fact else {
+        return None;
+    };
     (broker.0 == id && *event == expected).then_some(observation.at)
 }
 
 fn probe_error(observation: &Observation, expected: ProbeError) -> Option<ProbeKind> {
-    let Fact::Unavailable { probe, error, .. } = &observation.fact else { return None };
+    let Fact::Unavailable { probe, error, .. } = &observation.fact else {
+        return None;
+    };
     (*error == expected).then_some(*probe)
 }
 
@@ -244,10 +286,20 @@ async fn killed_broker_is_reported_as_closed_then_refused_twice() {
     let mut watch = fakes.probe();
     watch.warm_up(2).await;
     fakes.kill(2);
-    let closed = watch.until(|observation| connection_event(observation, 2, ConnectionEvent::Closed)).await;
-    watch.until(|observation| connection_event(observation, 2, ConnectionEvent::Refused)).await;
-    let refused_twice = watch.until(|observation| connection_event(observation, 2, ConnectionEvent::Refused)).await;
-    assert!(refused_twice.since(closed) < Duration::from_millis(200), "{:?}", refused_twice.since(closed));
+    let closed = watch
+        .until(|observation| connection_event(observation, 2, ConnectionEvent::Closed))
+        .await;
+    watch
+        .until(|observation| connection_event(observation, 2, ConnectionEvent::Refused))
+        .await;
+    let refused_twice = watch
+        .until(|observation| connection_event(observation, 2, ConnectionEvent::Refused))
+        .await;
+    assert!(
+        refused_twice.since(closed) < Duration::from_millis(200),
+        "{:?}",
+        refused_twice.since(closed)
+    );
     assert!(!watch.any(|observation| connection_event(observation, 1, ConnectionEvent::Closed)));
 }
 
@@ -258,21 +310,40 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     watch.warm_up(3).await;
     // The first one is unregistered, but its process is still running.
     let running = fakes.addresses.lock().unwrap().pop().unwrap();
-    watch.until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(())).await;
-    watch.until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(())).await;
-    assert_eq!(watch.probe.client.network.addresses()[&BrokerId(3)], running);
+    watch
+        .until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(()))
+        .await;
+    watch
+        .until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(()))
+        .await;
+    assert_eq!(
+        watch.probe.client.network.addresses()[&BrokerId(3)],
+        running
+    );
     fakes.kill(3);
     let client = Arc::clone(&watch.probe.client);
-    watch.until(|_| (client.brokers().len() == 2).then_some(())).await;
+    watch
+        .until(|_| (client.brokers().len() == 2).then_some(()))
+        .await;
     watch.observations.clear();
     let now = crate::adapters::clock::timestamp();
-    watch.until(|observation| (Duration::from_secs(1) <= observation.at.since(now)).then_some(())).await;
-    let last = watch
-        .observations
-        .iter()
-        .rposition(|observation| matches!(observation.fact, Fact::Connection { broker: BrokerId(3), .. }));
+    watch
+        .until(|observation| (Duration::from_secs(1) <= observation.at.since(now)).then_some(()))
+        .await;
+    let last = watch.observations.iter().rposition(|observation| {
+        matches!(
+            observation.fact,
+            Fact::Connection {
+                broker: BrokerId(3),
+                ..
+            }
+        )
+    });
     // Observations from before may still wait in the queue.
-    assert!(last.is_none_or(|last| watch.observations[last].at <= now), "it is still being pinged");
+    assert!(
+        last.is_none_or(|last| watch.observations[last].at <= now),
+        "it is still being pinged"
+    );
 }
 
 #[tokio::test]
@@ -283,9 +354,18 @@ async fn hanging_broker_does_not_delay_probes_of_others() {
     fakes.set(2, Mode::Hang);
     watch.until(|observation| timed_out(observation, 2)).await;
     watch.until(|observation| timed_out(observation, 2)).await;
-    let times: Vec<_> = watch.observations.iter().filter_map(|observation| answered(observation, 1)).collect();
+    let times: Vec<_> = watch
+        .observations
+        .iter()
+        .filter_map(|observation| answered(observation, 1))
+        .collect();
     assert!(4 < times.len(), "{times:?}");
-    assert!(times.windows(2).all(|pair| pair[1].since(pair[0]) < Duration::from_millis(600)), "{times:?}");
+    assert!(
+        times
+            .windows(2)
+            .all(|pair| pair[1].since(pair[0]) < Duration::from_millis(600)),
+        "{times:?}"
+    );
     assert!(watch.any(|observation| matches!(&observation.fact, Fact::Topology(_)).then_some(())));
     assert!(watch.any(|observation| matches!(&observation.fact, Fact::Quorum(_)).then_some(())));
 }
@@ -296,7 +376,9 @@ async fn single_hanging_connection_is_replaced_before_timeout() {
     let mut watch = fakes.probe();
     watch.warm_up(1).await;
     fakes.set(1, Mode::HangOld);
-    watch.until(|observation| connection_event(observation, 1, ConnectionEvent::Opened)).await;
+    watch
+        .until(|observation| connection_event(observation, 1, ConnectionEvent::Opened))
+        .await;
     watch.until(|observation| answered(observation, 1)).await;
     assert!(!watch.any(|observation| timed_out(observation, 1)));
 }
@@ -309,7 +391,8 @@ async fn closed_new_connections_are_reported_as_connection_limit() {
     fakes.set(1, Mode::Cap);
     watch
         .until(|observation| {
-            probe_error(observation, ProbeError::ConnectionLimit).filter(|probe| *probe == ProbeKind::Connection)
+            probe_error(observation, ProbeError::ConnectionLimit)
+                .filter(|probe| *probe == ProbeKind::Connection)
         })
         .await;
     assert!(!watch.any(|observation| connection_event(observation, 1, ConnectionEvent::Refused)));
@@ -322,8 +405,16 @@ async fn throttled_ping_is_not_reported_as_answered() {
     let mut watch = fakes.probe();
     watch.warm_up(1).await;
     fakes.set(1, Mode::Throttle);
-    assert_eq!(watch.until(|observation| probe_error(observation, ProbeError::Throttled)).await, ProbeKind::Ping);
-    assert!(!watch.any(|observation| answered(observation, 1)), "the broker would briefly count as reachable");
+    assert_eq!(
+        watch
+            .until(|observation| probe_error(observation, ProbeError::Throttled))
+            .await,
+        ProbeKind::Ping
+    );
+    assert!(
+        !watch.any(|observation| answered(observation, 1)),
+        "the broker would briefly count as reachable"
+    );
 }
 
 #[tokio::test]
@@ -335,7 +426,9 @@ async fn topology_of_another_cluster_is_ignored() {
     let mut watch = Watch::start(options);
     for _ in 0..2 {
         assert_eq!(
-            watch.until(|observation| probe_error(observation, ProbeError::WrongCluster)).await,
+            watch
+                .until(|observation| probe_error(observation, ProbeError::WrongCluster))
+                .await,
             ProbeKind::Metadata
         );
     }
@@ -345,19 +438,34 @@ async fn topology_of_another_cluster_is_ignored() {
 #[tokio::test]
 async fn requested_probe_is_sent_at_once() {
     let fakes = Fakes::start(1).await;
-    let mut options = KafkaOptions::new(fakes.addresses.lock().unwrap().clone(), Options::new(Rights::ReadOnly));
+    let mut options = KafkaOptions::new(
+        fakes.addresses.lock().unwrap().clone(),
+        Options::new(Rights::ReadOnly),
+    );
     options.intervals.quorum = PATIENCE;
     options.intervals.ping = Duration::from_secs(5);
     let mut watch = Watch::start(options);
     watch.warm_up(1).await;
-    watch.until(|observation| matches!(&observation.fact, Fact::Offsets(_)).then_some(())).await;
+    watch
+        .until(|observation| matches!(&observation.fact, Fact::Offsets(_)).then_some(()))
+        .await;
     let requested_at = crate::adapters::clock::timestamp();
-    watch.probe.request(ProbeRequest::Quorum { excluded: [].into() });
+    watch.probe.request(ProbeRequest::Quorum {
+        excluded: [].into(),
+    });
     watch.probe.request(ProbeRequest::Ping(BrokerId(1)));
     let pinged = watch
-        .until(|observation| answered(observation, 1).filter(|sent| requested_at <= *sent).map(|_| observation.at))
+        .until(|observation| {
+            answered(observation, 1)
+                .filter(|sent| requested_at <= *sent)
+                .map(|_| observation.at)
+        })
         .await;
-    assert!(pinged.since(requested_at) < Duration::from_secs(1), "{:?}", pinged.since(requested_at));
+    assert!(
+        pinged.since(requested_at) < Duration::from_secs(1),
+        "{:?}",
+        pinged.since(requested_at)
+    );
     let is_quorum_reading = |observation: &Observation| {
         matches!(&observation.fact, Fact::Quorum(p) if requested_at <= p.sent_at).then_some(())
     };
@@ -372,12 +480,21 @@ async fn healthy_broker_gets_at_most_eight_requests_a_second() {
     let mut watch = fakes.probe();
     watch.warm_up(2).await;
     let started_at = crate::adapters::clock::timestamp();
-    let before: Vec<u32> = fakes.brokers.iter().map(|broker| broker.requests.load(Ordering::Relaxed)).collect();
+    let before: Vec<u32> = fakes
+        .brokers
+        .iter()
+        .map(|broker| broker.requests.load(Ordering::Relaxed))
+        .collect();
     let duration = Duration::from_secs(4);
-    watch.until(|observation| (duration <= observation.at.since(started_at)).then_some(())).await;
+    watch
+        .until(|observation| (duration <= observation.at.since(started_at)).then_some(()))
+        .await;
     for (broker, before) in fakes.brokers.iter().zip(before) {
         let requests = broker.requests.load(Ordering::Relaxed) - before;
         // The rate limiter may have saved up the requests of one second.
-        assert!((16..=8 * 4 + 8).contains(&requests), "{requests} requests in {duration:?}");
+        assert!(
+            (16..=8 * 4 + 8).contains(&requests),
+            "{requests} requests in {duration:?}"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Tests the TCP client and the actuator with a fake broker.
 
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse, MetadataResponse, TopicName,
+    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse, MetadataResponse,
+    TopicName,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::sync::mpsc;
@@ -28,7 +29,9 @@ const TERM: Term = Term(3);
 /// Returns an answer with one partition that is led by the first of its two replicas.
 fn metadata() -> MetadataResponse {
     use kafka_protocol::messages::BrokerId;
-    use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+    use kafka_protocol::messages::metadata_response::{
+        MetadataResponsePartition, MetadataResponseTopic,
+    };
     let partition = MetadataResponsePartition::default()
         .with_leader_id(BrokerId(1))
         .with_leader_epoch(7)
@@ -38,7 +41,9 @@ fn metadata() -> MetadataResponse {
         .with_name(Some(TopicName(StrBytes::from_static_str("orders"))))
         .with_topic_id(Uuid::from_bytes([1; 16]))
         .with_partitions(vec![partition]);
-    MetadataResponse::default().with_cluster_id(Some(StrBytes::from_static_str("c"))).with_topics(vec![topic])
+    MetadataResponse::default()
+        .with_cluster_id(Some(StrBytes::from_static_str("c")))
+        .with_topics(vec![topic])
 }
 
 fn reassigned() -> AlterPartitionReassignmentsResponse {
@@ -57,15 +62,23 @@ fn answer(request: &ReceivedRequest, body: &impl Encodable) -> Vec<u8> {
     bytes.to_vec()
 }
 
-/// Applies a `ReorderAndElect` step. The node's role is `first`, and changes to `then` when the fake broker receives
-/// the reorder request. Returns the keys of the received requests and the result of the step.
-async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, Result<StepStatus, ApplyError>) {
+/// Applies a `ReorderAndElect` step. The node's role is `first`, and changes to `then` when the
+/// fake broker receives the reorder request. Returns the keys of the received requests and the
+/// result of the step.
+async fn apply_with_role_change(
+    first: NodeRole,
+    then: NodeRole,
+) -> (Vec<i16>, Result<StepStatus, ApplyError>) {
     let (roles, role) = watch::channel(first);
     let (keys, mut received) = mpsc::unbounded_channel();
     let address = Arc::new(OnceLock::<Endpoint>::new());
     let own_address = Arc::clone(&address);
     let broker = FakeBroker::start(move |mut peer| {
-        let (roles, keys, address) = (roles.clone(), keys.clone(), own_address.get().unwrap().clone());
+        let (roles, keys, address) = (
+            roles.clone(),
+            keys.clone(),
+            own_address.get().unwrap().clone(),
+        );
         async move {
             peer.negotiate().await;
             while let Some(request) = peer.request().await {
@@ -93,14 +106,24 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
     })
     .await;
     address.set(broker.endpoint.clone()).unwrap();
-    let options =
-        KafkaOptions { role, ..KafkaOptions::new(vec![broker.endpoint.clone()], Options::new(Rights::ReadWrite)) };
+    let options = KafkaOptions {
+        role,
+        ..KafkaOptions::new(
+            vec![broker.endpoint.clone()],
+            Options::new(Rights::ReadWrite),
+        )
+    };
     let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
     let client = Client::new(network, PollIntervals::default(), Listener::clients());
     client.find_brokers().await.unwrap();
     let actuator = StepSender::new(client);
     let partition_move = Move {
-        partitions: [PartitionId { topic: TopicId([1; 16]), number: 0 }].into_iter().collect(),
+        partitions: [PartitionId {
+            topic: TopicId([1; 16]),
+            number: 0,
+        }]
+        .into_iter()
+        .collect(),
         leader: Some(BrokerId(1)),
         leader_epoch: LeaderEpoch(7),
         old_replicas: vec![BrokerId(1), BrokerId(2)],
@@ -111,12 +134,20 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
     let step = Step {
         number: 1,
         when: StepCondition::Immediately,
-        action: Action::ReorderAndElect { moves: vec![partition_move] },
+        action: Action::ReorderAndElect {
+            moves: vec![partition_move],
+        },
         preconditions,
     };
-    let result = actuator.apply(&step, TERM, Duration::from_secs(20)).await.result;
+    let result = actuator
+        .apply(&step, TERM, Duration::from_secs(20))
+        .await
+        .result;
     received.close();
-    (std::iter::from_fn(|| received.try_recv().ok()).collect(), result)
+    (
+        std::iter::from_fn(|| received.try_recv().ok()).collect(),
+        result,
+    )
 }
 
 #[tokio::test]
@@ -127,18 +158,27 @@ async fn election_is_not_sent_after_a_term_change() {
     assert_eq!(sent, [metadata, list, reorder, elect], "{result:?}");
     for then in [
         NodeRole::Leaderless(Term(4)),
-        NodeRole::Follower { leader: tanist_model::ids::NodeId(2), term: Term(4) },
+        NodeRole::Follower {
+            leader: tanist_model::ids::NodeId(2),
+            term: Term(4),
+        },
         NodeRole::Leader(Term(5)),
     ] {
         let (sent, result) = apply_with_role_change(leader, then).await;
         assert_eq!(sent, [metadata, list, reorder], "{then:?}: {result:?}");
         // The reorder was sent, so the result of the step must be read back.
-        assert!(matches!(result, Err(ApplyError::Unanswered(_))), "{then:?}: {result:?}");
+        assert!(
+            matches!(result, Err(ApplyError::Unanswered(_))),
+            "{then:?}: {result:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn nothing_is_sent_for_an_old_term() {
     let other_term = NodeRole::Leaderless(Term(4));
-    assert_eq!(apply_with_role_change(other_term, other_term).await, (Vec::new(), Err(ApplyError::Deposed(TERM))));
+    assert_eq!(
+        apply_with_role_change(other_term, other_term).await,
+        (Vec::new(), Err(ApplyError::Deposed(TERM)))
+    );
 }

@@ -20,8 +20,12 @@ const CLUSTER: i8 = 4;
 const PREFIXED: i8 = 4;
 
 impl Connection {
-    /// Returns the cluster, topics and groups that have ACLs of any user. Needs the permission `Describe` on the cluster.
-    pub async fn resources_with_acls(&self, within: Duration) -> Result<Answer<BTreeSet<AclResource>>, WireError> {
+    /// Returns the cluster, topics and groups that have ACLs of any user. Needs the permission
+    /// `Describe` on the cluster.
+    pub async fn resources_with_acls(
+        &self,
+        within: Duration,
+    ) -> Result<Answer<BTreeSet<AclResource>>, WireError> {
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
             .with_resource_name_filter(None)
@@ -34,7 +38,10 @@ impl Connection {
     }
 }
 
-pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<BTreeSet<AclResource>>, Malformed> {
+pub(super) fn decode(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<BTreeSet<AclResource>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
@@ -49,12 +56,25 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<BTree
         let is_prefix = pattern == PREFIXED;
         Ok(match kind {
             CLUSTER => Some(AclResource::all(ResourceType::Cluster)),
-            TOPIC => Some(AclResource { kind: ResourceType::Topic, is_prefix, name }),
-            GROUP => Some(AclResource { kind: ResourceType::Group, is_prefix, name }),
+            TOPIC => Some(AclResource {
+                kind: ResourceType::Topic,
+                is_prefix,
+                name,
+            }),
+            GROUP => Some(AclResource {
+                kind: ResourceType::Group,
+                is_prefix,
+                name,
+            }),
             // Tanist needs no other resources, such as transactional IDs.
             _ => None,
         })
     })?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message, body: resources.into_iter().flatten().collect() })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: resources.into_iter().flatten().collect(),
+    })
 }

@@ -1,16 +1,22 @@
-//! Topics and settings: `CreateTopics`, `CreatePartitions`, `DescribeConfigs`, `IncrementalAlterConfigs`.
+//! Topics and settings: `CreateTopics`, `CreatePartitions`, `DescribeConfigs`,
+//! `IncrementalAlterConfigs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
+use kafka_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsTopic,
+};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::{
-    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -48,7 +54,8 @@ pub struct Setting {
     pub name: String,
     /// `None` for secrets.
     pub value: Option<String>,
-    /// Whether somebody has set the value for exactly this topic or broker. Otherwise it is a default.
+    /// Whether somebody has set the value for exactly this topic or broker. Otherwise it is a
+    /// default.
     pub is_own: bool,
 }
 
@@ -85,11 +92,12 @@ impl Connection {
         let request = CreateTopicsRequest::default()
             .with_topics(topics.iter().map(creatable).collect())
             .with_timeout_ms(millis(within));
-        self.call(Api::CreateTopics, &request, decode_create, within).await
+        self.call(Api::CreateTopics, &request, decode_create, within)
+            .await
     }
 
-    /// Adds partitions with these replicas to a topic. `count` is the new total, so the request fails if somebody else
-    /// has added partitions.
+    /// Adds partitions with these replicas to a topic. `count` is the new total, so the request
+    /// fails if somebody else has added partitions.
     pub async fn create_partitions(
         &self,
         topic: &str,
@@ -98,14 +106,23 @@ impl Connection {
         within: Duration,
     ) -> Result<Answer<Vec<TopicOutcome>>, WireError> {
         let assignments = replicas.iter().map(|ids| {
-            CreatePartitionsAssignment::default().with_broker_ids(ids.iter().copied().map(BrokerId).collect())
+            CreatePartitionsAssignment::default()
+                .with_broker_ids(ids.iter().copied().map(BrokerId).collect())
         });
         let topic = CreatePartitionsTopic::default()
             .with_name(topic_name(topic))
             .with_count(count)
             .with_assignments(Some(assignments.collect()));
-        let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(millis(within));
-        self.call(Api::CreatePartitions, &request, decode_create_partitions, within).await
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(millis(within));
+        self.call(
+            Api::CreatePartitions,
+            &request,
+            decode_create_partitions,
+            within,
+        )
+        .await
     }
 
     pub async fn settings(
@@ -114,7 +131,10 @@ impl Connection {
         names: &[&str],
         within: Duration,
     ) -> Result<Answer<Settings>, WireError> {
-        let keys: Vec<StrBytes> = names.iter().map(|name| StrBytes::from_string((*name).to_owned())).collect();
+        let keys: Vec<StrBytes> = names
+            .iter()
+            .map(|name| StrBytes::from_string((*name).to_owned()))
+            .collect();
         let resources = of.iter().map(|resource| {
             let (kind, name) = resource.named();
             DescribeConfigsResource::default()
@@ -123,7 +143,8 @@ impl Connection {
                 .with_configuration_keys(Some(keys.clone()))
         });
         let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        self.call(Api::DescribeConfigs, &request, decode_settings, within).await
+        self.call(Api::DescribeConfigs, &request, decode_settings, within)
+            .await
     }
 
     /// Changes settings of a topic or broker. `None` restores the default.
@@ -135,8 +156,11 @@ impl Connection {
         settings: &[(&str, Option<&str>)],
         within: Duration,
     ) -> Result<Answer<Vec<Altered>>, WireError> {
-        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned)));
-        self.alter_all(&[(of.clone(), settings.collect())], within).await
+        let settings = settings
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned)));
+        self.alter_all(&[(of.clone(), settings.collect())], within)
+            .await
     }
 
     /// Changes settings of several topics and brokers. Each of them succeeds or fails on its own.
@@ -160,7 +184,13 @@ impl Connection {
                 .with_configs(configs.collect())
         });
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-        self.call(Api::IncrementalAlterConfigs, &request, decode_altered, within).await
+        self.call(
+            Api::IncrementalAlterConfigs,
+            &request,
+            decode_altered,
+            within,
+        )
+        .await
     }
 }
 
@@ -177,7 +207,10 @@ impl Configured {
         match kind {
             TOPIC => Ok(Self::Topic(name)),
             BROKER if name.is_empty() => Ok(Self::AllBrokers),
-            BROKER => name.parse().map(Self::Broker).map_err(|_not| reader.malformed("a broker's id is not a number")),
+            BROKER => name
+                .parse()
+                .map(Self::Broker)
+                .map_err(|_not| reader.malformed("a broker's id is not a number")),
             _ => Err(reader.malformed("the settings belong to an unexpected resource")),
         }
     }
@@ -203,7 +236,10 @@ fn creatable(topic: &TopicToCreate) -> CreatableTopic {
         .with_configs(configs.collect())
 }
 
-pub(super) fn decode_create(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<TopicOutcome>>, Malformed> {
+pub(super) fn decode_create(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<TopicOutcome>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let outcomes = reader.array(28, |r| {
         let name = Some(r.string()?);
@@ -219,7 +255,12 @@ pub(super) fn decode_create(reader: &mut Reader, _version: i16) -> Result<Decode
             r.tags()
         })?;
         r.tags()?;
-        Ok(TopicOutcome { name, id, error, message })
+        Ok(TopicOutcome {
+            name,
+            id,
+            error,
+            message,
+        })
     })?;
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
@@ -235,13 +276,21 @@ pub(super) fn decode_create_partitions(
         let error = ResponseError::try_from_code(r.i16()?);
         let message = r.nullable_string()?;
         r.tags()?;
-        Ok(TopicOutcome { name, id: Uuid::nil(), error, message })
+        Ok(TopicOutcome {
+            name,
+            id: Uuid::nil(),
+            error,
+            message,
+        })
     })?;
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
 }
 
-pub(super) fn decode_settings(reader: &mut Reader, _version: i16) -> Result<Decoded<Settings>, Malformed> {
+pub(super) fn decode_settings(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Settings>, Malformed> {
     let throttle_ms = reader.i32()?;
     let mut settings = Settings::default();
     reader.array(7, |r| resource(r, &mut settings))?;
@@ -249,14 +298,21 @@ pub(super) fn decode_settings(reader: &mut Reader, _version: i16) -> Result<Deco
     Ok(Decoded::of(throttle_ms, settings))
 }
 
-pub(super) fn decode_altered(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<Altered>>, Malformed> {
+pub(super) fn decode_altered(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<Altered>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let outcomes = reader.array(6, |r| {
         let error = ResponseError::try_from_code(r.i16()?);
         let message = r.nullable_string()?;
         let (kind, name) = (r.i8()?, r.string()?);
         r.tags()?;
-        Ok(Altered { of: Configured::read(r, kind, name)?, error, message })
+        Ok(Altered {
+            of: Configured::read(r, kind, name)?,
+            error,
+            message,
+        })
     })?;
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
@@ -278,12 +334,14 @@ fn resource(reader: &mut Reader, settings: &mut Settings) -> Result<(), Malforme
     if let Some(error) = error {
         settings.refused.push((of, error));
     } else {
-        settings.found.extend(entries.into_iter().map(|(name, value, source)| Setting {
-            of: of.clone(),
-            name,
-            value,
-            is_own: source == own_source,
-        }));
+        settings
+            .found
+            .extend(entries.into_iter().map(|(name, value, source)| Setting {
+                of: of.clone(),
+                name,
+                value,
+                is_own: source == own_source,
+            }));
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! The requests that Tanist can send, with their versions, and whether they change Kafka.
 //!
-//! All listed versions use flexible encoding: request header 2 and response header 1. There are two exceptions:
-//! `ApiVersions` always has response header 0, and `SaslHandshake` uses the old encoding.
+//! All listed versions use flexible encoding: request header 2 and response header 1. There are two
+//! exceptions: `ApiVersions` always has response header 0, and `SaslHandshake` uses the old
+//! encoding.
 
 use std::fmt;
 
@@ -40,7 +41,8 @@ pub enum Api {
     AlterPartitionReassignments,
     IncrementalAlterConfigs,
     UnregisterBroker,
-    // Only the lab can encode the following requests. They are listed so that its connections check rights and versions too.
+    // Only the lab can encode the following requests. They are listed so that its connections check
+    // rights and versions too.
     Fetch,
     Produce,
     DeleteTopics,
@@ -81,8 +83,8 @@ impl fmt::Display for Versions {
 impl Api {
     /// Returns Kafka's number, the supported versions, and whether the request changes Kafka.
     ///
-    /// Each range begins with a version that Kafka 3.7 supports, and ends where newer versions contain nothing that
-    /// Tanist needs.
+    /// Each range begins with a version that Kafka 3.7 supports, and ends where newer versions
+    /// contain nothing that Tanist needs.
     fn row(self) -> (i16, i16, i16, Touch) {
         match self {
             Self::Produce => (0, 9, 9, Touch::Changes),

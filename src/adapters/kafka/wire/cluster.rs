@@ -1,7 +1,8 @@
-//! `DescribeCluster` and `UnregisterBroker`: the registered brokers, and the permissions of the caller.
+//! `DescribeCluster` and `UnregisterBroker`: the registered brokers, and the permissions of the
+//! caller.
 //!
-//! Fenced brokers are listed from Kafka 4.0 on. In older versions, a registered broker that is missing in `Metadata` is
-//! fenced.
+//! Fenced brokers are listed from Kafka 4.0 on. In older versions, a registered broker that is
+//! missing in `Metadata` is fenced.
 
 use std::time::Duration;
 
@@ -51,19 +52,34 @@ pub struct Allowed(pub(super) i32);
 impl Allowed {
     #[cfg(test)]
     pub(crate) fn of(operations: &[Operation]) -> Self {
-        Self(operations.iter().fold(0, |bits, operation| bits | operation.bit()))
+        Self(
+            operations
+                .iter()
+                .fold(0, |bits, operation| bits | operation.bit()),
+        )
     }
 
-    /// Returns whether the operation is allowed. Without the permission `Describe`, Kafka reports that none is.
+    /// Returns whether the operation is allowed. Without the permission `Describe`, Kafka reports
+    /// that none is.
     pub fn may(self, operation: Operation) -> bool {
         self.0 & operation.bit() != 0
     }
 
-    /// Returns the names of the allowed operations that Tanist never performs, on the cluster or on a topic.
+    /// Returns the names of the allowed operations that Tanist never performs, on the cluster or on
+    /// a topic.
     pub fn unneeded(self) -> Vec<String> {
         // The numbers of the operations in Kafka's AclOperation.
-        let names = [(3, "Read"), (4, "Write"), (6, "Delete"), (12, "IdempotentWrite")];
-        names.into_iter().filter(|(number, _)| self.0 & (1 << number) != 0).map(|(_, name)| name.to_owned()).collect()
+        let names = [
+            (3, "Read"),
+            (4, "Write"),
+            (6, "Delete"),
+            (12, "IdempotentWrite"),
+        ];
+        names
+            .into_iter()
+            .filter(|(number, _)| self.0 & (1 << number) != 0)
+            .map(|(_, name)| name.to_owned())
+            .collect()
     }
 }
 
@@ -84,32 +100,60 @@ impl Connection {
     pub async fn cluster(&self, within: Duration) -> Result<Answer<ClusterView>, WireError> {
         let include_fenced = 2 <= self.version(Api::DescribeCluster)?;
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(include_fenced);
-        self.call(Api::DescribeCluster, &request, decode, within).await
+        self.call(Api::DescribeCluster, &request, decode, within)
+            .await
     }
 
     /// Reads the permissions of this connection without testing them.
     pub async fn allowed(&self, within: Duration) -> Result<Answer<Allowed>, WireError> {
-        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        self.call(Api::DescribeCluster, &request, decode_allowed, within).await
+        let request =
+            DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        self.call(Api::DescribeCluster, &request, decode_allowed, within)
+            .await
     }
 
-    /// Unregisters a broker: it leaves every ISR and loses its leaderships until its process restarts.
+    /// Unregisters a broker: it leaves every ISR and loses its leaderships until its process
+    /// restarts.
     ///
     /// Returns [`WireError::Refused`] with `BrokerIdNotRegistered` if the broker is not registered.
     pub async fn unregister(&self, broker: i32, within: Duration) -> Result<Answer<()>, WireError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
-        self.call(Api::UnregisterBroker, &request, decode_unregister, within).await
+        self.call(Api::UnregisterBroker, &request, decode_unregister, within)
+            .await
     }
 }
 
 pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<ClusterView>, Malformed> {
-    let Decoded { throttle_ms, error, message, body: (body, _) } = read(reader, version)?;
-    Ok(Decoded { throttle_ms, error, message, body })
+    let Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: (body, _),
+    } = read(reader, version)?;
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body,
+    })
 }
 
-pub(super) fn decode_allowed(reader: &mut Reader, version: i16) -> Result<Decoded<Allowed>, Malformed> {
-    let Decoded { throttle_ms, error, message, body: (_, body) } = read(reader, version)?;
-    Ok(Decoded { throttle_ms, error, message, body })
+pub(super) fn decode_allowed(
+    reader: &mut Reader,
+    version: i16,
+) -> Result<Decoded<Allowed>, Malformed> {
+    let Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: (_, body),
+    } = read(reader, version)?;
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body,
+    })
 }
 
 fn read(reader: &mut Reader, version: i16) -> Result<Decoded<(ClusterView, Allowed)>, Malformed> {
@@ -127,18 +171,41 @@ fn read(reader: &mut Reader, version: i16) -> Result<Decoded<(ClusterView, Allow
         let rack = r.nullable_string()?;
         let fenced = if includes_fenced { r.bool()? } else { false };
         r.tags()?;
-        Ok(RegisteredBroker { id, endpoint: Endpoint { host, port }, rack, fenced })
+        Ok(RegisteredBroker {
+            id,
+            endpoint: Endpoint { host, port },
+            rack,
+            fenced,
+        })
     })?;
     let allowed = Allowed(reader.i32()?);
     reader.tags()?;
-    let view = ClusterView { cluster_id, controller, nodes, includes_fenced };
-    Ok(Decoded { throttle_ms, error, message, body: (view, allowed) })
+    let view = ClusterView {
+        cluster_id,
+        controller,
+        nodes,
+        includes_fenced,
+    };
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: (view, allowed),
+    })
 }
 
-pub(super) fn decode_unregister(reader: &mut Reader, _version: i16) -> Result<Decoded<()>, Malformed> {
+pub(super) fn decode_unregister(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<()>, Malformed> {
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message, body: () })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: (),
+    })
 }

@@ -1,6 +1,7 @@
 //! A connection to one listener.
 //!
-//! It never reconnects or retries, and reports at once when it closes. Dropping it closes the socket.
+//! It never reconnects or retries, and reports at once when it closes. Dropping it closes the
+//! socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -16,14 +17,14 @@ use super::link::{Link, Outgoing, Ticket};
 use super::login::{Login, LoginEnd};
 use super::reader::Reader;
 use super::{
-    Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights, Security, Sent,
-    WireError, is_denial, tls, transport, versions,
+    Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights,
+    Security, Sent, WireError, is_denial, tls, transport, versions,
 };
 use crate::adapters::clock;
 use tanist_model::login::LoginFailure;
 
-/// Number of requests that may wait. Kafka serves one request per connection at a time, so if more are waiting, the
-/// node hangs.
+/// Number of requests that may wait. Kafka serves one request per connection at a time, so if more
+/// are waiting, the node hangs.
 const WAITING_MAX: usize = 64;
 
 #[derive(Debug, Clone)]
@@ -32,7 +33,8 @@ pub struct Options {
     pub rights: Rights,
     /// Time limit for connecting, and again for logging in and for negotiating versions.
     pub connect_within: Duration,
-    /// In bytes. A longer answer closes the connection. The metadata of 10,000 partitions has about 1 MB.
+    /// In bytes. A longer answer closes the connection. The metadata of 10,000 partitions has about
+    /// 1 MB.
     pub frame_bytes_max: usize,
     /// The client ID in the brokers' logs and quotas.
     pub client_id: Arc<str>,
@@ -89,7 +91,12 @@ pub struct Decoded<T> {
 
 impl<T> Decoded<T> {
     pub fn of(throttle_ms: i32, body: T) -> Self {
-        Self { throttle_ms, error: None, message: None, body }
+        Self {
+            throttle_ms,
+            error: None,
+            message: None,
+            body,
+        }
     }
 }
 
@@ -119,10 +126,16 @@ impl Drop for Connection {
 impl Connection {
     /// Connects to `peer`, logs in and negotiates versions.
     ///
-    /// After a failed login, calls within the next seconds return the same error without connecting.
+    /// After a failed login, calls within the next seconds return the same error without
+    /// connecting.
     pub async fn open(peer: &Endpoint, options: &Options) -> Result<Self, WireError> {
         let security = &options.security;
-        security.check_retry(peer).map_err(|error| WireError::LoginFailed { peer: peer.clone(), error })?;
+        security
+            .check_retry(peer)
+            .map_err(|error| WireError::LoginFailed {
+                peer: peer.clone(),
+                error,
+            })?;
         let opened = Self::connect(peer, options).await;
         match &opened {
             Ok(_) => security.record_login(peer),
@@ -138,14 +151,31 @@ impl Connection {
         let (close_reason, closed) = watch::channel(None);
         let client_id = StrBytes::from_string(options.client_id.to_string());
         let login = Login::new(&options.security, peer, &client_id);
-        let mut link = Link::new(stream, requests, options.frame_bytes_max, close_reason, login);
+        let mut link = Link::new(
+            stream,
+            requests,
+            options.frame_bytes_max,
+            close_reason,
+            login,
+        );
         match tokio::time::timeout(options.connect_within, link.log_in()).await {
             Ok(Ok(())) => {}
-            Ok(Err(LoginEnd::Failed(error))) => return Err(WireError::LoginFailed { peer: peer.clone(), error }),
-            Ok(Err(LoginEnd::Closed(why))) => return Err(closed_early(peer, &options.security, why)),
+            Ok(Err(LoginEnd::Failed(error))) => {
+                return Err(WireError::LoginFailed {
+                    peer: peer.clone(),
+                    error,
+                });
+            }
+            Ok(Err(LoginEnd::Closed(why))) => {
+                return Err(closed_early(peer, &options.security, why));
+            }
             Err(_elapsed) => {
                 let (peer, api) = (peer.clone(), Api::SaslAuthenticate);
-                return Err(WireError::Unanswered { peer, api, within: options.connect_within });
+                return Err(WireError::Unanswered {
+                    peer,
+                    api,
+                    within: options.connect_within,
+                });
             }
         }
         let task = tokio::spawn(link.run());
@@ -166,7 +196,9 @@ impl Connection {
             security: options.security.clone(),
         };
         connection.greeting = match connection.negotiate(options.connect_within).await {
-            Err(WireError::Closed { reason, .. }) => return Err(closed_early(peer, &options.security, reason)),
+            Err(WireError::Closed { reason, .. }) => {
+                return Err(closed_early(peer, &options.security, reason));
+            }
             greeting => greeting?,
         };
         Ok(connection)
@@ -193,9 +225,17 @@ impl Connection {
     pub fn closed(&self) -> impl Future<Output = Closed> + Send + use<> {
         let mut closed = self.closed.clone();
         async move {
-            // The task always publishes the reason, unless it was aborted because this connection was dropped.
-            let closed_by_task = closed.wait_for(Option::is_some).await.ok().and_then(|end| *end);
-            closed_by_task.unwrap_or_else(|| Closed { reason: CloseReason::Ours, at: clock::now() })
+            // The task always publishes the reason, unless it was aborted because this connection
+            // was dropped.
+            let closed_by_task = closed
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|end| *end);
+            closed_by_task.unwrap_or_else(|| Closed {
+                reason: CloseReason::Ours,
+                at: clock::now(),
+            })
         }
     }
 
@@ -209,18 +249,26 @@ impl Connection {
         Ok(self.ask_versions(version, within).await?.map(drop))
     }
 
-    /// Negotiates versions. Asks in the newest known version, and in version 0 if the node does not know it.
+    /// Negotiates versions. Asks in the newest known version, and in version 0 if the node does not
+    /// know it.
     async fn negotiate(&self, within: Duration) -> Result<Answer<Features>, WireError> {
-        let newest = self.ask_versions(Api::ApiVersions.versions().max, within).await;
+        let newest = self
+            .ask_versions(Api::ApiVersions.versions().max, within)
+            .await;
         match newest {
-            Err(WireError::Refused { code: ResponseError::UnsupportedVersion, .. }) => {
-                self.ask_versions(0, within).await
-            }
+            Err(WireError::Refused {
+                code: ResponseError::UnsupportedVersion,
+                ..
+            }) => self.ask_versions(0, within).await,
             answer => answer,
         }
     }
 
-    async fn ask_versions(&self, version: i16, within: Duration) -> Result<Answer<Features>, WireError> {
+    async fn ask_versions(
+        &self,
+        version: i16,
+        within: Duration,
+    ) -> Result<Answer<Features>, WireError> {
         let mut request = ApiVersionsRequest::default();
         if 3 <= version {
             // The broker refuses empty names. They appear in its metrics.
@@ -228,17 +276,20 @@ impl Connection {
                 .with_client_software_name(StrBytes::from_static_str("tanist"))
                 .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         }
-        self.exchange(Api::ApiVersions, version, &request, versions::read, within).await
+        self.exchange(Api::ApiVersions, version, &request, versions::read, within)
+            .await
     }
 
     /// Returns the highest version that both sides support.
     pub(super) fn version(&self, api: Api) -> Result<i16, WireError> {
-        self.features().agreed(api).ok_or_else(|| WireError::Unsupported {
-            peer: self.peer.clone(),
-            api,
-            ours: api.versions(),
-            theirs: self.features().offered(api),
-        })
+        self.features()
+            .agreed(api)
+            .ok_or_else(|| WireError::Unsupported {
+                peer: self.peer.clone(),
+                api,
+                ours: api.versions(),
+                theirs: self.features().offered(api),
+            })
     }
 
     /// Sends a request in the negotiated version and decodes its answer.
@@ -249,7 +300,8 @@ impl Connection {
         decode: Decoder<T>,
         within: Duration,
     ) -> Result<Answer<T>, WireError> {
-        self.exchange(api, self.version(api)?, request, decode, within).await
+        self.exchange(api, self.version(api)?, request, decode, within)
+            .await
     }
 
     async fn exchange<T>(
@@ -262,7 +314,10 @@ impl Connection {
     ) -> Result<Answer<T>, WireError> {
         // Every request passes here, so a read-only connection cannot change Kafka.
         if !self.rights.permit(api) {
-            return Err(WireError::ReadOnly { peer: self.peer.clone(), api });
+            return Err(WireError::ReadOnly {
+                peer: self.peer.clone(),
+                api,
+            });
         }
         let asked_at = clock::now();
         let correlation = self.next_correlation.fetch_add(1, Ordering::Relaxed);
@@ -270,24 +325,58 @@ impl Connection {
             .map_err(|what| WireError::Unsendable { api, version, what })?;
         let answer = self.deliver(api, correlation, frame, within).await?;
         let round_trip = asked_at.elapsed();
-        let decoded = read_answer(api, version, answer, decode).map_err(|what| self.malformed(api, what))?;
-        let throttled_for = u64::try_from(decoded.throttle_ms).ok().filter(|ms| 0 < *ms).map(Duration::from_millis);
+        let decoded =
+            read_answer(api, version, answer, decode).map_err(|what| self.malformed(api, what))?;
+        let throttled_for = u64::try_from(decoded.throttle_ms)
+            .ok()
+            .filter(|ms| 0 < *ms)
+            .map(Duration::from_millis);
         let message = decoded.message.filter(|text| !text.is_empty());
         match decoded.error {
-            None => Ok(Answer { body: decoded.body, throttled_for, asked_at, round_trip }),
-            Some(code) if is_denial(code) => Err(WireError::Denied { peer: self.peer.clone(), api, code, message }),
-            Some(code) => Err(WireError::Refused { peer: self.peer.clone(), api, code, message }),
+            None => Ok(Answer {
+                body: decoded.body,
+                throttled_for,
+                asked_at,
+                round_trip,
+            }),
+            Some(code) if is_denial(code) => Err(WireError::Denied {
+                peer: self.peer.clone(),
+                api,
+                code,
+                message,
+            }),
+            Some(code) => Err(WireError::Refused {
+                peer: self.peer.clone(),
+                api,
+                code,
+                message,
+            }),
         }
     }
 
-    async fn deliver(&self, api: Api, correlation: i32, frame: Bytes, within: Duration) -> Result<Bytes, WireError> {
+    async fn deliver(
+        &self,
+        api: Api,
+        correlation: i32,
+        frame: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, WireError> {
         let ticket = Arc::new(Ticket::default());
         let (reply, answer) = oneshot::channel();
-        let outgoing = Outgoing { correlation, frame, ticket: Arc::clone(&ticket), reply };
+        let outgoing = Outgoing {
+            correlation,
+            frame,
+            ticket: Arc::clone(&ticket),
+            reply,
+        };
         match self.queue.try_send(outgoing) {
             Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(_)) => return Err(self.unreachable(Obstacle::Crowded)),
-            Err(mpsc::error::TrySendError::Closed(_)) => return Err(self.closed_error(api, Sent::No)),
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                return Err(self.unreachable(Obstacle::Crowded));
+            }
+            Err(mpsc::error::TrySendError::Closed(_)) => {
+                return Err(self.closed_error(api, Sent::No));
+            }
         }
         match tokio::time::timeout(within, answer).await {
             Ok(Ok(Ok(bytes))) => Ok(bytes),
@@ -296,21 +385,34 @@ impl Connection {
             Ok(Err(_gone)) => Err(self.closed_error(api, ticket.withdraw())),
             Err(_elapsed) => match ticket.withdraw() {
                 Sent::No => Err(self.unreachable(Obstacle::NeverItsTurn)),
-                Sent::Maybe => Err(WireError::Unanswered { peer: self.peer.clone(), api, within }),
+                Sent::Maybe => Err(WireError::Unanswered {
+                    peer: self.peer.clone(),
+                    api,
+                    within,
+                }),
             },
         }
     }
 
     fn unreachable(&self, why: Obstacle) -> WireError {
-        WireError::Unreachable { peer: self.peer.clone(), why }
+        WireError::Unreachable {
+            peer: self.peer.clone(),
+            why,
+        }
     }
 
     fn malformed(&self, api: Api, what: Malformed) -> WireError {
-        WireError::Malformed { peer: self.peer.clone(), api, what }
+        WireError::Malformed {
+            peer: self.peer.clone(),
+            api,
+            what,
+        }
     }
 
     fn closed_error(&self, api: Api, sent: Sent) -> WireError {
-        let reason = self.closed_already().map_or(CloseReason::Ours, |end| end.reason);
+        let reason = self
+            .closed_already()
+            .map_or(CloseReason::Ours, |end| end.reason);
         self.lost_error(api, sent, reason)
     }
 
@@ -320,11 +422,18 @@ impl Connection {
             (Sent::Maybe | Sent::No, reason) => {
                 let peer = self.peer.clone();
                 match self.security.missing_sasl() {
-                    Some(error) if reason == CloseReason::LoginFailed(LoginFailure::SaslRequired) => {
+                    Some(error)
+                        if reason == CloseReason::LoginFailed(LoginFailure::SaslRequired) =>
+                    {
                         self.security.record_failure(&peer, &error);
                         WireError::LoginFailed { peer, error }
                     }
-                    Some(_) | None => WireError::Closed { peer, api, sent, reason },
+                    Some(_) | None => WireError::Closed {
+                        peer,
+                        api,
+                        sent,
+                        reason,
+                    },
                 }
             }
         }
@@ -336,10 +445,16 @@ fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireE
     let peer = peer.clone();
     match (why, security.options()) {
         (CloseReason::LoginFailed(LoginFailure::ClientCertificateRefused), Some(options)) => {
-            WireError::LoginFailed { peer, error: tls::refused_certificate(options) }
+            WireError::LoginFailed {
+                peer,
+                error: tls::refused_certificate(options),
+            }
         }
         (CloseReason::LoginFailed(LoginFailure::TlsRequired), Some(options)) => {
-            WireError::LoginFailed { peer, error: tls::required(options) }
+            WireError::LoginFailed {
+                peer,
+                error: tls::required(options),
+            }
         }
         (why, _) => WireError::ConnectionCapped { peer, why },
     }
@@ -361,8 +476,11 @@ pub(super) fn encode_frame(
     let mut frame = BytesMut::with_capacity(256);
     frame.put_i32(0);
     encode_request_header_into_buffer(&mut frame, &header).map_err(|error| error.to_string())?;
-    request.encode(&mut frame, version).map_err(|error| error.to_string())?;
-    let length = i32::try_from(frame.len().saturating_sub(4)).map_err(|_wide| "it is longer than a frame")?;
+    request
+        .encode(&mut frame, version)
+        .map_err(|error| error.to_string())?;
+    let length = i32::try_from(frame.len().saturating_sub(4))
+        .map_err(|_wide| "it is longer than a frame")?;
     if let Some(head) = frame.first_chunk_mut::<4>() {
         *head = length.to_be_bytes();
     }
@@ -377,7 +495,8 @@ pub(super) fn read_answer<T>(
     decode: Decoder<T>,
 ) -> Result<Decoded<T>, Malformed> {
     let mut reader = Reader::new(bytes);
-    let flexible = ApiKey::try_from(api.key()).is_ok_and(|key| 1 <= key.response_header_version(version));
+    let flexible =
+        ApiKey::try_from(api.key()).is_ok_and(|key| 1 <= key.response_header_version(version));
     if flexible {
         reader.tags()?;
     }

@@ -1,4 +1,5 @@
-//! Tests the decoders with answers from `kafka-protocol`, with corrupted answers and with random bytes.
+//! Tests the decoders with answers from `kafka-protocol`, with corrupted answers and with random
+//! bytes.
 //!
 //! If a decoder allocates as much memory as an invalid length claims, the test process aborts.
 
@@ -11,11 +12,17 @@ use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics, topology, versions,
+    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics,
+    topology, versions,
 };
 
-const LAB_REQUESTS: [Api; 5] =
-    [Api::Fetch, Api::Produce, Api::DeleteTopics, Api::AlterUserScramCredentials, Api::BrokerHeartbeat];
+const LAB_REQUESTS: [Api; 5] = [
+    Api::Fetch,
+    Api::Produce,
+    Api::DeleteTopics,
+    Api::AlterUserScramCredentials,
+    Api::BrokerHeartbeat,
+];
 
 fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
     fn decode_to_text<T: std::fmt::Debug>(
@@ -24,8 +31,15 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         bytes: Bytes,
         decode: Decoder<T>,
     ) -> Result<String, Malformed> {
-        let Decoded { throttle_ms, error, message, body } = read_answer(api, version, bytes, decode)?;
-        Ok(format!("{body:?} throttle={throttle_ms} error={error:?} message={message:?}"))
+        let Decoded {
+            throttle_ms,
+            error,
+            message,
+            body,
+        } = read_answer(api, version, bytes, decode)?;
+        Ok(format!(
+            "{body:?} throttle={throttle_ms} error={error:?} message={message:?}"
+        ))
     }
     match api {
         Api::ApiVersions => decode_to_text(api, version, bytes, versions::read),
@@ -37,7 +51,9 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeQuorum => decode_to_text(api, version, bytes, quorum::decode),
         Api::ListOffsets => decode_to_text(api, version, bytes, offsets::decode),
         Api::DescribeLogDirs => decode_to_text(api, version, bytes, log_dirs::decode),
-        Api::ListPartitionReassignments => decode_to_text(api, version, bytes, moves::decode_reassignments),
+        Api::ListPartitionReassignments => {
+            decode_to_text(api, version, bytes, moves::decode_reassignments)
+        }
         Api::DescribeConfigs => decode_to_text(api, version, bytes, admin::decode_settings),
         Api::DescribeAcls => decode_to_text(api, version, bytes, acls::decode),
         Api::ListGroups => decode_to_text(api, version, bytes, groups::decode_groups),
@@ -45,9 +61,13 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeGroups => decode_to_text(api, version, bytes, groups::decode_classic_members),
         Api::ConsumerGroupDescribe => decode_to_text(api, version, bytes, groups::decode_members),
         Api::CreateTopics => decode_to_text(api, version, bytes, admin::decode_create),
-        Api::CreatePartitions => decode_to_text(api, version, bytes, admin::decode_create_partitions),
+        Api::CreatePartitions => {
+            decode_to_text(api, version, bytes, admin::decode_create_partitions)
+        }
         Api::ElectLeaders => decode_to_text(api, version, bytes, moves::decode_elect),
-        Api::AlterPartitionReassignments => decode_to_text(api, version, bytes, moves::decode_reassign),
+        Api::AlterPartitionReassignments => {
+            decode_to_text(api, version, bytes, moves::decode_reassign)
+        }
         Api::IncrementalAlterConfigs => decode_to_text(api, version, bytes, admin::decode_altered),
         Api::UnregisterBroker => decode_to_text(api, version, bytes, cluster::decode_unregister),
         _ => panic!("only the lab decodes {api}"),
@@ -90,7 +110,12 @@ fn sample_of_each_answer_is_decoded_completely() {
 
 fn check_samples(expected: Expect) {
     let mut text = String::new();
-    for Sample { api, version, bytes } in samples() {
+    for Sample {
+        api,
+        version,
+        bytes,
+    } in samples()
+    {
         let body = read(api, version, bytes).unwrap_or_else(|error| format!("MALFORMED {error}"));
         text.push_str(&format!("{api} v{version}: {body}\n"));
     }
@@ -101,16 +126,22 @@ fn check_samples(expected: Expect) {
 fn permissions_are_decoded_from_kafkas_bits() {
     let allowed = |bits: i32| {
         let bytes = nodes_allowing(bits);
-        read_answer(Api::DescribeCluster, 2, bytes, cluster::decode_allowed).unwrap().body
+        read_answer(Api::DescribeCluster, 2, bytes, cluster::decode_allowed)
+            .unwrap()
+            .body
     };
-    // Kafka 4.3 returns this for a superuser: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, both CONFIGS operations and
-    // IDEMPOTENT_WRITE.
+    // Kafka 4.3 returns this for a superuser: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, both CONFIGS
+    // operations and IDEMPOTENT_WRITE.
     let all = allowed(0b1_1111_1010_0000);
     let describe_only = allowed(1 << 8);
     for operation in [Operation::Alter, Operation::Describe] {
         assert!(all.may(operation));
-        assert_eq!(describe_only.may(operation), operation == Operation::Describe);
-        // The first value means that the broker was not asked, the second that the caller may not describe the cluster.
+        assert_eq!(
+            describe_only.may(operation),
+            operation == Operation::Describe
+        );
+        // The first value means that the broker was not asked, the second that the caller may not
+        // describe the cluster.
         assert!(!allowed(i32::MIN).may(operation) && !allowed(0).may(operation));
     }
 }
@@ -121,30 +152,55 @@ fn decoding_samples_cover_every_supported_version() {
     for api in Api::iter().filter(|api| !LAB_REQUESTS.contains(api)) {
         let versions = api.versions();
         for version in [versions.min, versions.max] {
-            assert!(samples.iter().any(|s| s.api == api && s.version == version), "{api} v{version}");
+            assert!(
+                samples.iter().any(|s| s.api == api && s.version == version),
+                "{api} v{version}"
+            );
         }
     }
 }
 
 #[test]
 fn truncated_answer_is_refused() {
-    for Sample { api, version, bytes } in samples() {
+    for Sample {
+        api,
+        version,
+        bytes,
+    } in samples()
+    {
         for end in 0..bytes.len() {
-            assert!(read(api, version, bytes.slice(..end)).is_err(), "{api} v{version} with {end} bytes was accepted");
+            assert!(
+                read(api, version, bytes.slice(..end)).is_err(),
+                "{api} v{version} with {end} bytes was accepted"
+            );
         }
     }
 }
 
 #[test]
 fn invalid_length_does_not_allocate_memory() {
-    // The largest compact length, the largest plain one, and one that fits into 32 bits but not into memory.
-    let lengths: [&[u8]; 3] =
-        [&[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff, 0xff, 0xff], &[0x80, 0x80, 0x80, 0x80, 0x08]];
-    for Sample { api, version, bytes } in samples() {
+    // The largest compact length, the largest plain one, and one that fits into 32 bits but not
+    // into memory.
+    let lengths: [&[u8]; 3] = [
+        &[0xff, 0xff, 0xff, 0xff, 0x0f],
+        &[0x7f, 0xff, 0xff, 0xff],
+        &[0x80, 0x80, 0x80, 0x80, 0x08],
+    ];
+    for Sample {
+        api,
+        version,
+        bytes,
+    } in samples()
+    {
         for at in 0..=bytes.len() {
             for length in lengths {
                 let inserted = [&bytes[..at], length, &bytes[at..]].concat();
-                let replaced = [&bytes[..at], length, bytes.get(at + 1..).unwrap_or_default()].concat();
+                let replaced = [
+                    &bytes[..at],
+                    length,
+                    bytes.get(at + 1..).unwrap_or_default(),
+                ]
+                .concat();
                 // Only the memory use matters, not the result.
                 let _ = read(api, version, inserted.into());
                 let _ = read(api, version, replaced.into());

@@ -13,42 +13,79 @@ pub enum WireError {
     /// Nothing was sent. Retry, with this or another node.
     #[error("cannot reach {peer}: {why}; nothing was sent")]
     Unreachable { peer: Endpoint, why: Obstacle },
-    /// The node accepted the connection and closed it before the first answer. This says nothing about its health.
+    /// The node accepted the connection and closed it before the first answer. This says nothing
+    /// about its health.
     #[error(
-        "{peer} accepted the connection and closed it before the first answer ({why}): check its connection limits, and \
-         whether kafka.brokers_security.protocol is the protocol of the listener"
+        "{peer} accepted the connection and closed it before the first answer ({why}): check its \
+         connection limits, and whether kafka.brokers_security.protocol is the protocol of the \
+         listener"
     )]
     ConnectionCapped { peer: Endpoint, why: CloseReason },
-    /// This node could not log in. This says nothing about the node's health, and a retry rarely helps.
+    /// This node could not log in. This says nothing about the node's health, and a retry rarely
+    /// helps.
     #[error("cannot log in at {peer}: {error}")]
     LoginFailed { peer: Endpoint, error: LoginError },
     /// There was no answer in time. Read back the result, and do not send the request again.
     #[error("{peer} did not answer {api} within {within:?}; the request may have taken effect")]
-    Unanswered { peer: Endpoint, api: Api, within: Duration },
-    /// The connection has closed. Open a new one. If the request may have been sent, read back the result first.
+    Unanswered {
+        peer: Endpoint,
+        api: Api,
+        within: Duration,
+    },
+    /// The connection has closed. Open a new one. If the request may have been sent, read back the
+    /// result first.
     #[error("{peer} closed the connection during {api} ({reason}); the request was {sent}")]
-    Closed { peer: Endpoint, api: Api, sent: Sent, reason: CloseReason },
+    Closed {
+        peer: Endpoint,
+        api: Api,
+        sent: Sent,
+        reason: CloseReason,
+    },
     /// There is no common version. Use another request, or another listener.
     #[error(
         "{peer} does not support {api} in versions {ours}; it supports {}",
         theirs.map_or_else(|| "none".to_owned(), |versions| versions.to_string())
     )]
-    Unsupported { peer: Endpoint, api: Api, ours: Versions, theirs: Option<Versions> },
+    Unsupported {
+        peer: Endpoint,
+        api: Api,
+        ours: Versions,
+        theirs: Option<Versions>,
+    },
     /// The answer is invalid and must be ignored. A change may have taken effect.
     #[error("{peer} sent an invalid answer to {api}: {what}")]
-    Malformed { peer: Endpoint, api: Api, what: Malformed },
+    Malformed {
+        peer: Endpoint,
+        api: Api,
+        what: Malformed,
+    },
     /// A permission is missing. Grant it; a retry does not help.
     #[error("{peer} denies {api}: {code}{}", detail(message.as_deref()))]
-    Denied { peer: Endpoint, api: Api, code: ResponseError, message: Option<String> },
-    /// The node refused the whole request. `code` tells what to do, for example to ask another controller.
+    Denied {
+        peer: Endpoint,
+        api: Api,
+        code: ResponseError,
+        message: Option<String>,
+    },
+    /// The node refused the whole request. `code` tells what to do, for example to ask another
+    /// controller.
     #[error("{peer} refused {api}: {code}{}", detail(message.as_deref()))]
-    Refused { peer: Endpoint, api: Api, code: ResponseError, message: Option<String> },
+    Refused {
+        peer: Endpoint,
+        api: Api,
+        code: ResponseError,
+        message: Option<String>,
+    },
     /// A bug in the caller: a read-only connection must not change Kafka. Nothing was sent.
     #[error("the connection to {peer} is read-only, but {api} changes Kafka; nothing was sent")]
     ReadOnly { peer: Endpoint, api: Api },
     /// A bug in the caller: the request cannot be encoded in this version. Nothing was sent.
     #[error("cannot encode this request as {api} v{version}: {what}; nothing was sent")]
-    Unsendable { api: Api, version: i16, what: String },
+    Unsendable {
+        api: Api,
+        version: i16,
+        what: String,
+    },
 }
 
 impl WireError {
@@ -61,9 +98,10 @@ impl WireError {
             | Self::ReadOnly { .. }
             | Self::Unsendable { .. } => Sent::No,
             Self::Closed { sent, .. } => *sent,
-            Self::Unanswered { .. } | Self::Malformed { .. } | Self::Denied { .. } | Self::Refused { .. } => {
-                Sent::Maybe
-            }
+            Self::Unanswered { .. }
+            | Self::Malformed { .. }
+            | Self::Denied { .. }
+            | Self::Refused { .. } => Sent::Maybe,
         }
     }
 
@@ -106,7 +144,8 @@ pub enum Obstacle {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    /// The node closed the connection normally: shutdown, idle limit, connection limit, or its process has died.
+    /// The node closed the connection normally: shutdown, idle limit, connection limit, or its
+    /// process has died.
     #[error("FIN")]
     Finished,
     /// The node reset the connection: its process has died, or a firewall or proxy has intervened.
@@ -117,7 +156,8 @@ pub enum CloseReason {
     /// The node sent invalid data, so Tanist closed the connection.
     #[error("{0}")]
     Violation(Malformed),
-    /// The session ended, and this node could not log in again. This says nothing about the node's health.
+    /// The session ended, and this node could not log in again. This says nothing about the node's
+    /// health.
     #[error("{}", .0.name())]
     LoginFailed(LoginFailure),
     /// Tanist closed the connection.

@@ -60,12 +60,20 @@ impl Peer {
         let i16_at = |at: usize| i16::from_be_bytes(frame[at..at + 2].try_into().unwrap());
         let correlation = i32::from_be_bytes(frame[4..8].try_into().unwrap());
         let (key, version) = (i16_at(0), i16_at(2));
-        Some(ReceivedRequest { key, version, correlation, bytes: frame.into() })
+        Some(ReceivedRequest {
+            key,
+            version,
+            correlation,
+            bytes: frame.into(),
+        })
     }
 
     /// Sends an answer. `body` must include the header tags.
     pub(crate) async fn answer(&mut self, correlation: i32, body: &[u8]) {
-        self.stream.write_all(&frame(correlation, body)).await.unwrap();
+        self.stream
+            .write_all(&frame(correlation, body))
+            .await
+            .unwrap();
     }
 
     /// Answers `ApiVersions` with all versions that Tanist supports.
@@ -83,7 +91,12 @@ impl Peer {
     /// Does not answer until the client closes the connection.
     pub(crate) async fn hang(mut self) {
         let mut ignored = [0; 256];
-        while self.stream.read(&mut ignored).await.is_ok_and(|read| 0 < read) {}
+        while self
+            .stream
+            .read(&mut ignored)
+            .await
+            .is_ok_and(|read| 0 < read)
+        {}
     }
 }
 

@@ -1,11 +1,13 @@
-//! Consumer groups: their names, members and committed offsets. Only a group's coordinator knows them.
+//! Consumer groups: their names, members and committed offsets. Only a group's coordinator knows
+//! them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
+    OffsetFetchRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -42,17 +44,33 @@ pub type Members = Vec<(Member, Vec<TopicPartition>)>;
 pub type Commits = Vec<(TopicPartition, i64, Option<i32>)>;
 
 impl Connection {
-    /// Returns the groups of consumers that this broker coordinates. Without the right `Describe` on the cluster, Kafka
-    /// lists only those that the user may describe.
+    /// Returns the groups of consumers that this broker coordinates. Without the right `Describe`
+    /// on the cluster, Kafka lists only those that the user may describe.
     pub async fn groups(&self, within: Duration) -> Result<Answer<Vec<ListedGroup>>, WireError> {
-        self.call(Api::ListGroups, &ListGroupsRequest::default(), decode_groups, within).await
+        self.call(
+            Api::ListGroups,
+            &ListGroupsRequest::default(),
+            decode_groups,
+            within,
+        )
+        .await
     }
 
     /// Returns the committed offsets of these groups, in the topics that the user may describe.
-    pub async fn commits(&self, groups: &[String], within: Duration) -> Result<Answer<PerGroup<Commits>>, WireError> {
-        let all_topics = |id| OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None);
-        let request = OffsetFetchRequest::default().with_groups(ids(groups).into_iter().map(all_topics).collect());
-        self.call(Api::OffsetFetch, &request, decode_commits, within).await
+    pub async fn commits(
+        &self,
+        groups: &[String],
+        within: Duration,
+    ) -> Result<Answer<PerGroup<Commits>>, WireError> {
+        let all_topics = |id| {
+            OffsetFetchRequestGroup::default()
+                .with_group_id(id)
+                .with_topics(None)
+        };
+        let request = OffsetFetchRequest::default()
+            .with_groups(ids(groups).into_iter().map(all_topics).collect());
+        self.call(Api::OffsetFetch, &request, decode_commits, within)
+            .await
     }
 
     /// Returns the members of groups with [`GroupProtocol::Classic`].
@@ -62,26 +80,47 @@ impl Connection {
         within: Duration,
     ) -> Result<Answer<PerGroup<Members>>, WireError> {
         let request = DescribeGroupsRequest::default().with_groups(ids(groups));
-        self.call(Api::DescribeGroups, &request, decode_classic_members, within).await
+        self.call(
+            Api::DescribeGroups,
+            &request,
+            decode_classic_members,
+            within,
+        )
+        .await
     }
 
     /// Returns the members of groups with [`GroupProtocol::Consumer`].
-    pub async fn members(&self, groups: &[String], within: Duration) -> Result<Answer<PerGroup<Members>>, WireError> {
+    pub async fn members(
+        &self,
+        groups: &[String],
+        within: Duration,
+    ) -> Result<Answer<PerGroup<Members>>, WireError> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids(groups));
-        self.call(Api::ConsumerGroupDescribe, &request, decode_members, within).await
+        self.call(Api::ConsumerGroupDescribe, &request, decode_members, within)
+            .await
     }
 }
 
 fn ids(groups: &[String]) -> Vec<GroupId> {
-    groups.iter().map(|group| GroupId(StrBytes::from_string(group.clone()))).collect()
+    groups
+        .iter()
+        .map(|group| GroupId(StrBytes::from_string(group.clone())))
+        .collect()
 }
 
-pub(super) fn decode_groups(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<ListedGroup>>, Malformed> {
+pub(super) fn decode_groups(
+    reader: &mut Reader,
+    version: i16,
+) -> Result<Decoded<Vec<ListedGroup>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let groups = reader.array(4, |r| {
         let (name, protocol_type, state) = (r.string()?, r.string()?, r.string()?);
-        let group_type = if 5 <= version { r.string()?.to_lowercase() } else { String::new() };
+        let group_type = if 5 <= version {
+            r.string()?.to_lowercase()
+        } else {
+            String::new()
+        };
         r.tags()?;
         let protocol = match (group_type.as_str(), protocol_type.as_str()) {
             ("consumer", _) => GroupProtocol::Consumer,
@@ -96,13 +135,23 @@ pub(super) fn decode_groups(reader: &mut Reader, version: i16) -> Result<Decoded
             "Stable" => GroupState::Stable,
             _ => GroupState::Rebalancing,
         };
-        Ok(Some(ListedGroup { name, state, protocol }))
+        Ok(Some(ListedGroup {
+            name,
+            state,
+            protocol,
+        }))
     })?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message: None, body: groups.into_iter().flatten().collect() })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message: None,
+        body: groups.into_iter().flatten().collect(),
+    })
 }
 
-/// Reads an answer that has one entry for each group. `entry` returns the name, the error code and the content.
+/// Reads an answer that has one entry for each group. `entry` returns the name, the error code and
+/// the content.
 fn per_group<T>(
     reader: &mut Reader,
     entry: impl Fn(&mut Reader) -> Result<(String, i16, T), Malformed>,
@@ -111,13 +160,19 @@ fn per_group<T>(
     let groups = reader.array(5, |r| {
         let (name, error, content) = entry(r)?;
         r.tags()?;
-        Ok((name, ResponseError::try_from_code(error).map_or(Ok(content), Err)))
+        Ok((
+            name,
+            ResponseError::try_from_code(error).map_or(Ok(content), Err),
+        ))
     })?;
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, groups))
 }
 
-pub(super) fn decode_commits(reader: &mut Reader, _version: i16) -> Result<Decoded<PerGroup<Commits>>, Malformed> {
+pub(super) fn decode_commits(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<PerGroup<Commits>>, Malformed> {
     per_group(reader, |r| {
         let name = r.string()?;
         let topics = r.array(3, |r| {
@@ -126,12 +181,22 @@ pub(super) fn decode_commits(reader: &mut Reader, _version: i16) -> Result<Decod
                 let (partition, offset) = (r.i32()?, r.i64_or_none()?);
                 let (epoch, _metadata, _error) = (r.i32()?, r.nullable_bytes()?, r.i16()?);
                 r.tags()?;
-                Ok(offset.map(|offset| (TopicPartition::new(&topic, partition), offset, (0 <= epoch).then_some(epoch))))
+                Ok(offset.map(|offset| {
+                    (
+                        TopicPartition::new(&topic, partition),
+                        offset,
+                        (0 <= epoch).then_some(epoch),
+                    )
+                }))
             })?;
             r.tags()?;
             Ok(commits)
         })?;
-        Ok((name, r.i16()?, topics.into_iter().flatten().flatten().collect()))
+        Ok((
+            name,
+            r.i16()?,
+            topics.into_iter().flatten().flatten().collect(),
+        ))
     })
 }
 
@@ -143,11 +208,14 @@ pub(super) fn decode_classic_members(
         let (error, name) = (r.i16()?, r.string()?);
         let (_state, _protocol_type, _assignor) = (r.string()?, r.string()?, r.string()?);
         let members = r.array(7, |r| {
-            let (id, instance, client, host) = (r.string()?, r.nullable_string()?, r.string()?, r.string()?);
+            let (id, instance, client, host) =
+                (r.string()?, r.nullable_string()?, r.string()?, r.string()?);
             let (_subscription, assignment) = (r.nullable_bytes()?, r.nullable_bytes()?);
             r.tags()?;
             // A client has written these bytes, and they are empty during a rebalance.
-            let partitions = assignment.and_then(|bytes| classic_assignment(bytes).ok()).unwrap_or_default();
+            let partitions = assignment
+                .and_then(|bytes| classic_assignment(bytes).ok())
+                .unwrap_or_default();
             Ok((member(id, instance.unwrap_or(client), &host), partitions))
         })?;
         let _allowed_operations = r.i32()?;
@@ -162,19 +230,31 @@ fn classic_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Malformed> {
     let (_version, topics) = (reader.i16()?, count(reader)?);
     let topics = reader.elements(topics, 6, |r| {
         let length = r.u16()?;
-        let topic = topic(String::from_utf8_lossy(&r.take(length.into())?).into_owned(), r)?;
+        let topic = topic(
+            String::from_utf8_lossy(&r.take(length.into())?).into_owned(),
+            r,
+        )?;
         let partitions = count(r)?;
         r.elements(partitions, 4, |r| Ok(TopicPartition::new(&topic, r.i32()?)))
     })?;
     Ok(topics.into_iter().flatten().collect())
 }
 
-pub(super) fn decode_members(reader: &mut Reader, _version: i16) -> Result<Decoded<PerGroup<Members>>, Malformed> {
+pub(super) fn decode_members(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<PerGroup<Members>>, Malformed> {
     per_group(reader, |r| {
         let (error, _message, name) = (r.i16()?, r.nullable_string()?, r.string()?);
-        let (_state, _epoch, _assignment_epoch, _assignor) = (r.string()?, r.i32()?, r.i32()?, r.string()?);
+        let (_state, _epoch, _assignment_epoch, _assignor) =
+            (r.string()?, r.i32()?, r.i32()?, r.string()?);
         let members = r.array(16, |r| {
-            let (id, instance, _rack, _epoch) = (r.string()?, r.nullable_string()?, r.nullable_string()?, r.i32()?);
+            let (id, instance, _rack, _epoch) = (
+                r.string()?,
+                r.nullable_string()?,
+                r.nullable_string()?,
+                r.i32()?,
+            );
             let (client, host) = (r.string()?, r.string()?);
             let (_topics, _pattern) = (r.array(1, Reader::string)?, r.nullable_string()?);
             let (partitions, _target) = (assignment(r)?, assignment(r)?);
@@ -199,11 +279,19 @@ fn assignment(reader: &mut Reader) -> Result<Vec<TopicPartition>, Malformed> {
 
 /// Refuses names that Kafka does not allow, because each partition gets a copy of the name.
 fn topic(name: String, reader: &Reader) -> Result<String, Malformed> {
-    if name.len() < 250 { Ok(name) } else { Err(reader.malformed("the name of a topic is too long")) }
+    if name.len() < 250 {
+        Ok(name)
+    } else {
+        Err(reader.malformed("the name of a topic is too long"))
+    }
 }
 
 /// Cuts the names, because clients choose them. Java writes a slash before an address.
 fn member(id: String, name: String, host: &str) -> Member {
     let [id, name] = [id, name].map(|text| text.chars().take(250).collect());
-    Member { id, name, host: host.trim_start_matches('/').to_owned() }
+    Member {
+        id,
+        name,
+        host: host.trim_start_matches('/').to_owned(),
+    }
 }

@@ -1,7 +1,8 @@
-//! The task of a connection: sends requests in order, assigns answers to them, and reports at once when the node has
-//! closed the connection.
+//! The task of a connection: sends requests in order, assigns answers to them, and reports at once
+//! when the node has closed the connection.
 //!
-//! Reading never waits for writing. So a closed connection is noticed even while the node accepts no more bytes.
+//! Reading never waits for writing. So a closed connection is noticed even while the node accepts
+//! no more bytes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -38,12 +39,17 @@ const WITHDRAWN: u8 = 2;
 
 impl Ticket {
     fn start(&self) -> bool {
-        self.0.compare_exchange(WAITING, STARTED, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.0
+            .compare_exchange(WAITING, STARTED, Ordering::AcqRel, Ordering::Acquire)
+            .is_ok()
     }
 
     /// Withdraws the request. Returns whether a part of it may have been sent.
     pub(super) fn withdraw(&self) -> Sent {
-        match self.0.compare_exchange(WAITING, WITHDRAWN, Ordering::AcqRel, Ordering::Acquire) {
+        match self
+            .0
+            .compare_exchange(WAITING, WITHDRAWN, Ordering::AcqRel, Ordering::Acquire)
+        {
             Ok(_) => Sent::No,
             Err(_) => Sent::Maybe,
         }
@@ -132,12 +138,17 @@ impl Link {
     /// Sends a request of a login and waits for its answer. Takes no other request until then.
     ///
     /// Answers to earlier requests can still arrive, because the node answers in order.
-    pub(super) async fn exchange(&mut self, correlation: i32, frame: Bytes) -> Result<Bytes, CloseReason> {
+    pub(super) async fn exchange(
+        &mut self,
+        correlation: i32,
+        frame: Bytes,
+    ) -> Result<Bytes, CloseReason> {
         while self.writing.has_remaining() {
             self.transfer(Queue::Closed).await?;
         }
         let (reply, mut answer) = oneshot::channel();
-        self.unanswered.push_back(SentRequest { correlation, reply });
+        self.unanswered
+            .push_back(SentRequest { correlation, reply });
         self.writing = frame;
         loop {
             match answer.try_recv() {
@@ -161,18 +172,28 @@ impl Link {
                 break reason;
             }
         };
-        self.closed.send_replace(Some(Closed { reason, at: clock::now() }));
+        self.closed.send_replace(Some(Closed {
+            reason,
+            at: clock::now(),
+        }));
         self.queue.close();
         for request in self.unanswered.drain(..) {
             // The caller may have stopped waiting.
-            let _ = request.reply.send(Err(Lost { sent: Sent::Maybe, reason }));
+            let _ = request.reply.send(Err(Lost {
+                sent: Sent::Maybe,
+                reason,
+            }));
         }
         while let Ok(waiting) = self.queue.try_recv() {
-            let _ = waiting.reply.send(Err(Lost { sent: Sent::No, reason }));
+            let _ = waiting.reply.send(Err(Lost {
+                sent: Sent::No,
+                reason,
+            }));
         }
     }
 
-    /// Logs in again before the session ends. Otherwise the node would close the connection at the next request.
+    /// Logs in again before the session ends. Otherwise the node would close the connection at the
+    /// next request.
     async fn renew_login(&mut self) -> Result<(), CloseReason> {
         match self.log_in().await {
             Ok(()) => Ok(()),
@@ -216,7 +237,8 @@ impl Link {
 
     /// Returns why the node has closed the connection.
     ///
-    /// Without a login, a listener with SASL answers `ApiVersions` once and closes the connection at the next request.
+    /// Without a login, a listener with SASL answers `ApiVersions` once and closes the connection
+    /// at the next request.
     fn finished(&self) -> CloseReason {
         if self.answers == 1 && !self.unanswered.is_empty() && self.login.may_be_missing() {
             CloseReason::LoginFailed(LoginFailure::SaslRequired)
@@ -227,7 +249,10 @@ impl Link {
 
     fn accept(&mut self, outgoing: Outgoing) {
         if outgoing.ticket.start() {
-            self.unanswered.push_back(SentRequest { correlation: outgoing.correlation, reply: outgoing.reply });
+            self.unanswered.push_back(SentRequest {
+                correlation: outgoing.correlation,
+                reply: outgoing.reply,
+            });
             self.writing = outgoing.frame;
         }
     }
@@ -240,10 +265,13 @@ impl Link {
             }
             self.read.advance(LENGTH_BYTES);
             let mut frame = self.read.split_to(length).freeze();
-            let correlation =
-                frame.try_get_i32().map_err(|_short| self.violation("an answer has no correlation ID"))?;
-            let request =
-                self.unanswered.pop_front().ok_or_else(|| self.violation("there is no request for an answer"))?;
+            let correlation = frame
+                .try_get_i32()
+                .map_err(|_short| self.violation("an answer has no correlation ID"))?;
+            let request = self
+                .unanswered
+                .pop_front()
+                .ok_or_else(|| self.violation("there is no request for an answer"))?;
             if request.correlation != correlation {
                 self.unanswered.push_front(request);
                 return Err(self.violation("an answer has the correlation ID of another request"));
@@ -260,7 +288,9 @@ impl Link {
 
     /// Returns the length of the next frame, or `None` if it has not arrived yet.
     fn frame_length(&self) -> Result<Option<usize>, CloseReason> {
-        let Some(head) = self.read.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
+        let Some(head) = self.read.first_chunk::<LENGTH_BYTES>() else {
+            return Ok(None);
+        };
         if head.starts_with(&TLS_ALERT) {
             return Err(CloseReason::LoginFailed(LoginFailure::TlsRequired));
         }
@@ -277,13 +307,19 @@ impl Link {
 
     /// Returns how many bytes of the current frame are missing, but at least 1.
     fn missing_bytes(&self) -> usize {
-        let frame_bytes =
-            self.frame_length().ok().flatten().map_or(READ_BYTES, |length| length.saturating_add(LENGTH_BYTES));
+        let frame_bytes = self
+            .frame_length()
+            .ok()
+            .flatten()
+            .map_or(READ_BYTES, |length| length.saturating_add(LENGTH_BYTES));
         frame_bytes.saturating_sub(self.read.len()).max(1)
     }
 
     fn violation(&self, what: &'static str) -> CloseReason {
-        CloseReason::Violation(Malformed { what, left_bytes: self.read.len() })
+        CloseReason::Violation(Malformed {
+            what,
+            left_bytes: self.read.len(),
+        })
     }
 }
 
@@ -295,7 +331,10 @@ enum Written {
     All,
 }
 
-async fn write_or_flush(stream: &mut WriteHalf<Box<dyn ByteStream>>, bytes: &mut Bytes) -> io::Result<Written> {
+async fn write_or_flush(
+    stream: &mut WriteHalf<Box<dyn ByteStream>>,
+    bytes: &mut Bytes,
+) -> io::Result<Written> {
     if bytes.has_remaining() {
         stream.write_buf(bytes).await.map(Written::Bytes)
     } else {

@@ -1,6 +1,7 @@
 //! `DescribeLogDirs`: a broker's log directories, their errors and their replicas.
 //!
-//! The field `OffsetLag` is not decoded, because it is practically always 0 (see `docs/kafka-behaviour.md`).
+//! The field `OffsetLag` is not decoded, because it is practically always 0 (see
+//! `docs/kafka-behaviour.md`).
 
 use std::time::Duration;
 
@@ -35,25 +36,31 @@ pub struct HostedReplica {
 }
 
 impl Connection {
-    /// Lists a broker's log directories with all replicas. Use a separate connection, because this can block on a
-    /// stalled disk.
+    /// Lists a broker's log directories with all replicas. Use a separate connection, because this
+    /// can block on a stalled disk.
     pub async fn log_dirs(&self, within: Duration) -> Result<Answer<Vec<LogDir>>, WireError> {
-        self.call(Api::DescribeLogDirs, &EveryTopic, decode, within).await
+        self.call(Api::DescribeLogDirs, &EveryTopic, decode, within)
+            .await
     }
 }
 
-/// The request has the same format in versions 2 to 5, but `kafka-protocol` only knows versions up to 4.
+/// The request has the same format in versions 2 to 5, but `kafka-protocol` only knows versions up
+/// to 4.
 struct EveryTopic;
 
 const NEWEST_KNOWN_VERSION: i16 = 4;
 
 impl Encodable for EveryTopic {
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> anyhow::Result<()> {
-        DescribeLogDirsRequest::default().with_topics(None).encode(buf, version.min(NEWEST_KNOWN_VERSION))
+        DescribeLogDirsRequest::default()
+            .with_topics(None)
+            .encode(buf, version.min(NEWEST_KNOWN_VERSION))
     }
 
     fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-        DescribeLogDirsRequest::default().with_topics(None).compute_size(version.min(NEWEST_KNOWN_VERSION))
+        DescribeLogDirsRequest::default()
+            .with_topics(None)
+            .compute_size(version.min(NEWEST_KNOWN_VERSION))
     }
 }
 
@@ -62,7 +69,12 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<Lo
     let error = ResponseError::try_from_code(reader.i16()?);
     let dirs = reader.array(21, |reader| dir(reader, version))?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message: None, body: dirs })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message: None,
+        body: dirs,
+    })
 }
 
 fn dir(reader: &mut Reader, version: i16) -> Result<LogDir, Malformed> {
@@ -76,9 +88,20 @@ fn dir(reader: &mut Reader, version: i16) -> Result<LogDir, Malformed> {
     })?;
     let total_bytes = reader.i64_or_none()?;
     let usable_bytes = reader.i64_or_none()?;
-    let cordoned = if 5 <= version { Some(reader.bool()?) } else { None };
+    let cordoned = if 5 <= version {
+        Some(reader.bool()?)
+    } else {
+        None
+    };
     reader.tags()?;
-    Ok(LogDir { path, error, total_bytes, usable_bytes, cordoned, replicas: topics.into_iter().flatten().collect() })
+    Ok(LogDir {
+        path,
+        error,
+        total_bytes,
+        usable_bytes,
+        cordoned,
+        replicas: topics.into_iter().flatten().collect(),
+    })
 }
 
 fn replica(reader: &mut Reader, topic: &str) -> Result<HostedReplica, Malformed> {
@@ -87,5 +110,9 @@ fn replica(reader: &mut Reader, topic: &str) -> Result<HostedReplica, Malformed>
     let _offset_lag = reader.i64()?;
     let future = reader.bool()?;
     reader.tags()?;
-    Ok(HostedReplica { partition, size_bytes, future })
+    Ok(HostedReplica {
+        partition,
+        size_bytes,
+        future,
+    })
 }

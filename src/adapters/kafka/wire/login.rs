@@ -1,8 +1,8 @@
 //! Logs in with SASL: on a new connection, and again before the session ends (KIP-368).
 //!
-//! Kafka carries SASL's messages in its own requests: `SaslHandshake` names the mechanism, and each `SaslAuthenticate`
-//! contains one message. Kafka accepts no other request until the login is complete, so the task of the connection
-//! sends them itself.
+//! Kafka carries SASL's messages in its own requests: `SaslHandshake` names the mechanism, and each
+//! `SaslAuthenticate` contains one message. Kafka accepts no other request until the login is
+//! complete, so the task of the connection sends them itself.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, PoisonError};
@@ -13,7 +13,9 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use ring::pbkdf2;
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
-use rsasl::mechanisms::scram::properties::{Iterations, Salt, SaltedPassword as SaltedPasswordProperty};
+use rsasl::mechanisms::scram::properties::{
+    Iterations, Salt, SaltedPassword as SaltedPasswordProperty,
+};
 use rsasl::prelude::{Mechname, MessageSent, SASLClient, SASLConfig, Session, SessionError, State};
 use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -26,7 +28,8 @@ use super::security::{Credentials, LoginError, SaslOptions};
 use super::{Api, CloseReason, Endpoint, ResponseError, Security};
 use tanist_model::login::{LoginFailure, SaslMechanism};
 
-/// Kafka's Java client reserves the highest correlation IDs for logins, too. Ordinary requests never reach them.
+/// Kafka's Java client reserves the highest correlation IDs for logins, too. Ordinary requests
+/// never reach them.
 const CORRELATION: i32 = i32::MAX;
 
 /// Kafka allows 4,096 to 16,384 iterations. A fake broker could ask for billions.
@@ -76,7 +79,11 @@ pub(super) struct AuthenticateAnswer {
 
 impl Login {
     pub(super) fn new(security: &Security, peer: &Endpoint, client_id: &StrBytes) -> Self {
-        Self { security: security.clone(), peer: peer.clone(), client_id: client_id.clone() }
+        Self {
+            security: security.clone(),
+            peer: peer.clone(),
+            client_id: client_id.clone(),
+        }
     }
 
     /// Returns whether the listener may require a login that the settings do not mention.
@@ -94,17 +101,21 @@ impl Login {
         self.security.record_failure(&self.peer, error);
     }
 
-    /// Logs in if the listener requires it. Returns after which time to do it again, if the listener limits the
-    /// session.
+    /// Logs in if the listener requires it. Returns after which time to do it again, if the
+    /// listener limits the session.
     pub(super) async fn run(&self, link: &mut Link) -> Result<Option<Duration>, LoginEnd> {
         let Some(sasl) = self.security.options().and_then(|all| all.sasl.as_ref()) else {
             return Ok(None);
         };
-        let Some(credentials) = self.security.credentials()? else { return Ok(None) };
+        let Some(credentials) = self.security.credentials()? else {
+            return Ok(None);
+        };
         let token = self.security.token().await?;
-        let handshake =
-            SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
-        let answer = self.ask(link, Api::SaslHandshake, &handshake, decode_handshake).await?;
+        let handshake = SaslHandshakeRequest::default()
+            .with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
+        let answer = self
+            .ask(link, Api::SaslHandshake, &handshake, decode_handshake)
+            .await?;
         if let Some(code) = answer.error {
             return Err(refused_handshake(code, &answer.body, sasl).into());
         }
@@ -112,17 +123,24 @@ impl Login {
         let (mut input, mut lifetime) = (None::<Bytes>, None);
         loop {
             let mut message = Vec::new();
-            let state = session.step(input.as_deref(), &mut message).map_err(|error| sasl_error(&error))?;
+            let state = session
+                .step(input.as_deref(), &mut message)
+                .map_err(|error| sasl_error(&error))?;
             if matches!(state, State::Finished(MessageSent::No)) {
                 break;
             }
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-            let answer = self.ask(link, Api::SaslAuthenticate, &request, decode_authenticate).await?;
+            let answer = self
+                .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
+                .await?;
             if let Some(code) = answer.error {
                 return Err(refused_login(code, answer.message.as_deref(), sasl).into());
             }
             if sasl.mechanism == SaslMechanism::OauthBearer && !answer.body.message.is_empty() {
-                return Err(self.refused_token(link, &answer.body.message, sasl).await?.into());
+                return Err(self
+                    .refused_token(link, &answer.body.message, sasl)
+                    .await?
+                    .into());
             }
             lifetime = answer.body.session;
             if matches!(state, State::Finished(MessageSent::Yes)) {
@@ -133,14 +151,33 @@ impl Login {
         Ok(lifetime.map(renewal_delay))
     }
 
-    /// Ends a login whose token was refused. The broker gives the reason, and the error code only after one more message.
-    async fn refused_token(&self, link: &mut Link, reason: &[u8], sasl: &SaslOptions) -> Result<LoginError, LoginEnd> {
+    /// Ends a login whose token was refused. The broker gives the reason, and the error code only
+    /// after one more message.
+    async fn refused_token(
+        &self,
+        link: &mut Link,
+        reason: &[u8],
+        sasl: &SaslOptions,
+    ) -> Result<LoginError, LoginEnd> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(&[1]));
-        let answer = self.ask(link, Api::SaslAuthenticate, &request, decode_authenticate).await?;
-        let status = serde_json::from_slice(reason).ok().and_then(|answer: serde_json::Value| {
-            Some(answer.get("status")?.as_str()?.chars().take(REASON_CHARS_MAX).collect::<String>())
-        });
-        let code = answer.error.unwrap_or(ResponseError::SaslAuthenticationFailed);
+        let answer = self
+            .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
+            .await?;
+        let status = serde_json::from_slice(reason)
+            .ok()
+            .and_then(|answer: serde_json::Value| {
+                Some(
+                    answer
+                        .get("status")?
+                        .as_str()?
+                        .chars()
+                        .take(REASON_CHARS_MAX)
+                        .collect::<String>(),
+                )
+            });
+        let code = answer
+            .error
+            .unwrap_or(ResponseError::SaslAuthenticationFailed);
         Ok(refused_login(code, status.as_deref(), sasl))
     }
 
@@ -157,14 +194,20 @@ impl Login {
             .map_err(|what| invalid(format!("cannot encode {api}: {what}")))?;
         let answer = link.exchange(CORRELATION, frame).await?;
         let decoded = read_answer(api, version, answer, decode);
-        Ok(decoded.map_err(|what| invalid(format!("the broker sent an invalid answer to {api} ({what})")))?)
+        Ok(decoded.map_err(|what| {
+            invalid(format!(
+                "the broker sent an invalid answer to {api} ({what})"
+            ))
+        })?)
     }
 }
 
-/// Returns a random time between 85 and 95 % of the session, like Kafka's Java client. So not all connections log in
-/// again at the same moment.
+/// Returns a random time between 85 and 95 % of the session, like Kafka's Java client. So not all
+/// connections log in again at the same moment.
 fn renewal_delay(session: Duration) -> Duration {
-    let percent = u32::try_from(uuid::Uuid::new_v4().as_u128() % 11).unwrap_or_default().saturating_add(85);
+    let percent = u32::try_from(uuid::Uuid::new_v4().as_u128() % 11)
+        .unwrap_or_default()
+        .saturating_add(85);
     (session.saturating_mul(percent) / 100).max(SESSION_MIN)
 }
 
@@ -173,12 +216,21 @@ fn start_session(
     credentials: Arc<Credentials>,
     token: Option<SecretString>,
 ) -> Result<Session, LoginError> {
-    let user = UserCallback { sasl: sasl.clone(), credentials, token };
+    let user = UserCallback {
+        sasl: sasl.clone(),
+        credentials,
+        token,
+    };
     let unsupported = |what: String| LoginError::new(LoginFailure::MechanismNotOffered, what);
-    let config =
-        SASLConfig::builder().with_default_mechanisms().with_callback(user).map_err(|e| unsupported(e.to_string()))?;
-    let name = Mechname::parse(sasl.mechanism.name().as_bytes()).map_err(|e| unsupported(e.to_string()))?;
-    SASLClient::new(config).start_suggested(&[name]).map_err(|e| unsupported(e.to_string()))
+    let config = SASLConfig::builder()
+        .with_default_mechanisms()
+        .with_callback(user)
+        .map_err(|e| unsupported(e.to_string()))?;
+    let name = Mechname::parse(sasl.mechanism.name().as_bytes())
+        .map_err(|e| unsupported(e.to_string()))?;
+    SASLClient::new(config)
+        .start_suggested(&[name])
+        .map_err(|e| unsupported(e.to_string()))
 }
 
 fn refused_handshake(code: ResponseError, offered: &[String], sasl: &SaslOptions) -> LoginError {
@@ -186,36 +238,53 @@ fn refused_handshake(code: ResponseError, offered: &[String], sasl: &SaslOptions
     match code {
         ResponseError::UnsupportedSaslMechanism => LoginError::new(
             LoginFailure::MechanismNotOffered,
-            format!("the listener offers {}, but not {name}: correct {SECTION}.sasl.mechanism", offered.join(", ")),
+            format!(
+                "the listener offers {}, but not {name}: correct {SECTION}.sasl.mechanism",
+                offered.join(", ")
+            ),
         ),
         ResponseError::IllegalSaslState => LoginError::new(
             LoginFailure::NoSasl,
             format!(
-                "the listener has no login with SASL: correct the port, or set {SECTION}.protocol to the listener's"
+                "the listener has no login with SASL: correct the port, or set \
+                 {SECTION}.protocol to the listener's"
             ),
         ),
-        code => LoginError::new(LoginFailure::InvalidAnswer, format!("the broker refuses to begin the login ({code})")),
+        code => LoginError::new(
+            LoginFailure::InvalidAnswer,
+            format!("the broker refuses to begin the login ({code})"),
+        ),
     }
 }
 
 fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions) -> LoginError {
-    let reason: String = message.unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
-    let reason = if reason.is_empty() { code.to_string() } else { reason };
+    let reason: String = message
+        .unwrap_or_default()
+        .chars()
+        .take(REASON_CHARS_MAX)
+        .collect();
+    let reason = if reason.is_empty() {
+        code.to_string()
+    } else {
+        reason
+    };
     if sasl.mechanism == SaslMechanism::OauthBearer {
         let text = format!(
-            "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the brokers' \
-             sasl.oauthbearer settings, and check the clocks"
+            "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
+             brokers' sasl.oauthbearer settings, and check the clocks"
         );
         return LoginError::new(LoginFailure::CredentialsRefused, text);
     }
     let hint = match sasl.mechanism {
         SaslMechanism::Plain | SaslMechanism::OauthBearer => "",
         SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
-            " (`kafka-configs.sh --bootstrap-server KAFKA:9092 --describe --entity-type users` lists the users)"
+            " (`kafka-configs.sh --bootstrap-server KAFKA:9092 --describe --entity-type users` \
+             lists the users)"
         }
     };
     let text = format!(
-        "Kafka refuses the user {:?} or the password in {} ({reason}): correct the password or {SECTION}.sasl.user{hint}",
+        "Kafka refuses the user {:?} or the password in {} ({reason}): correct the password or \
+         {SECTION}.sasl.user{hint}",
         sasl.user,
         sasl.password_file.display()
     );
@@ -226,10 +295,13 @@ fn sasl_error(error: &SessionError) -> LoginError {
     match error {
         SessionError::MutualAuthenticationFailed => LoginError::new(
             LoginFailure::BrokerNotAuthentic,
-            "the other side accepted the login without knowing the password, so it may not be your broker: check the \
-             address and the network",
+            "the other side accepted the login without knowing the password, so it may not be \
+             your broker: check the address and the network",
         ),
-        other => LoginError::new(LoginFailure::InvalidAnswer, format!("the login failed ({other})")),
+        other => LoginError::new(
+            LoginFailure::InvalidAnswer,
+            format!("the login failed ({other})"),
+        ),
     }
 }
 
@@ -248,16 +320,32 @@ struct UserCallback {
 }
 
 impl SessionCallback for UserCallback {
-    fn callback(&self, _session: &SessionData, context: &Context, request: &mut Request) -> Result<(), SessionError> {
+    fn callback(
+        &self,
+        _session: &SessionData,
+        context: &Context,
+        request: &mut Request,
+    ) -> Result<(), SessionError> {
         request.satisfy::<AuthId>(&self.sasl.user)?;
         if let Some(token) = &self.token {
-            let extensions: Vec<_> = self.sasl.extensions.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-            request.satisfy::<OAuthBearerKV>(&extensions)?.satisfy::<OAuthBearerToken>(token.expose_secret())?;
+            let extensions: Vec<_> = self
+                .sasl
+                .extensions
+                .iter()
+                .map(|(k, v)| (k.as_str(), v.as_str()))
+                .collect();
+            request
+                .satisfy::<OAuthBearerKV>(&extensions)?
+                .satisfy::<OAuthBearerToken>(token.expose_secret())?;
             return Ok(());
         }
-        let Some(password) = &self.credentials.password else { return Ok(()) };
+        let Some(password) = &self.credentials.password else {
+            return Ok(());
+        };
         let password = password.expose_secret();
-        if let (Some(salt), Some(iterations)) = (context.get_ref::<Salt>(), context.get_ref::<Iterations>()) {
+        if let (Some(salt), Some(iterations)) =
+            (context.get_ref::<Salt>(), context.get_ref::<Iterations>())
+        {
             if request.is::<SaltedPasswordProperty>() {
                 let salted = self.salted_password(password, salt, *iterations)?;
                 request.satisfy::<SaltedPasswordProperty>(&salted)?;
@@ -270,24 +358,47 @@ impl SessionCallback for UserCallback {
 }
 
 impl UserCallback {
-    fn salted_password(&self, password: &[u8], salt: &[u8], iterations: u32) -> Result<Vec<u8>, SessionError> {
-        let rounds = NonZeroU32::new(iterations).filter(|_| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations));
+    fn salted_password(
+        &self,
+        password: &[u8],
+        salt: &[u8],
+        iterations: u32,
+    ) -> Result<Vec<u8>, SessionError> {
+        let rounds = NonZeroU32::new(iterations)
+            .filter(|_| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations));
         let Some(rounds) = rounds else {
-            let text = format!("the broker asks for {iterations} iterations of SCRAM, which is not safe");
+            let text =
+                format!("the broker asks for {iterations} iterations of SCRAM, which is not safe");
             return Err(SessionError::Boxed(text.into()));
         };
-        let mut cached = self.credentials.salted_password.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = cached.as_ref().filter(|known| known.salt == salt && known.iterations == iterations) {
+        let mut cached = self
+            .credentials
+            .salted_password
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = cached
+            .as_ref()
+            .filter(|known| known.salt == salt && known.iterations == iterations)
+        {
             return Ok(known.value.clone());
         }
         let value = salt_password(self.sasl.mechanism, password, salt, rounds);
-        *cached = Some(SaltedPassword { salt: salt.to_vec(), iterations, value: value.clone() });
+        *cached = Some(SaltedPassword {
+            salt: salt.to_vec(),
+            iterations,
+            value: value.clone(),
+        });
         Ok(value)
     }
 }
 
 /// Applies PBKDF2 to a password, with the hash function of the SCRAM mechanism.
-pub fn salt_password(mechanism: SaslMechanism, password: &[u8], salt: &[u8], rounds: NonZeroU32) -> Vec<u8> {
+pub fn salt_password(
+    mechanism: SaslMechanism,
+    password: &[u8],
+    salt: &[u8],
+    rounds: NonZeroU32,
+) -> Vec<u8> {
     let (algorithm, length) = match mechanism {
         SaslMechanism::ScramSha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
         SaslMechanism::ScramSha512 | SaslMechanism::Plain | SaslMechanism::OauthBearer => {
@@ -299,15 +410,25 @@ pub fn salt_password(mechanism: SaslMechanism, password: &[u8], salt: &[u8], rou
     salted
 }
 
-/// Decodes the answer to `SaslHandshake`, which uses Kafka's old encoding: the mechanisms that the listener offers.
-pub(super) fn decode_handshake(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<String>>, Malformed> {
+/// Decodes the answer to `SaslHandshake`, which uses Kafka's old encoding: the mechanisms that the
+/// listener offers.
+pub(super) fn decode_handshake(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<String>>, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
-    let count = usize::try_from(reader.i32()?).map_err(|_negative| reader.malformed("an array length is negative"))?;
+    let count = usize::try_from(reader.i32()?)
+        .map_err(|_negative| reader.malformed("an array length is negative"))?;
     let body = reader.elements(count, 2, |r| {
         let length = usize::from(r.u16()?);
         Ok(String::from_utf8_lossy(&r.take(length)?).into_owned())
     })?;
-    Ok(Decoded { throttle_ms: 0, error, message: None, body })
+    Ok(Decoded {
+        throttle_ms: 0,
+        error,
+        message: None,
+        body,
+    })
 }
 
 pub(super) fn decode_authenticate(
@@ -317,7 +438,18 @@ pub(super) fn decode_authenticate(
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
     let answer = reader.nullable_bytes()?.unwrap_or_default();
-    let lifetime = u64::try_from(reader.i64()?).ok().filter(|ms| 0 < *ms).map(Duration::from_millis);
+    let lifetime = u64::try_from(reader.i64()?)
+        .ok()
+        .filter(|ms| 0 < *ms)
+        .map(Duration::from_millis);
     reader.tags()?;
-    Ok(Decoded { throttle_ms: 0, error, message, body: AuthenticateAnswer { message: answer, session: lifetime } })
+    Ok(Decoded {
+        throttle_ms: 0,
+        error,
+        message,
+        body: AuthenticateAnswer {
+            message: answer,
+            session: lifetime,
+        },
+    })
 }

@@ -1,15 +1,20 @@
-//! Reassignments and elections: `AlterPartitionReassignments`, `ListPartitionReassignments`, `ElectLeaders`.
+//! Reassignments and elections: `AlterPartitionReassignments`, `ListPartitionReassignments`,
+//! `ElectLeaders`.
 //!
-//! Kafka does not compare the expected state, so the caller must read it before and after the request. An outcome
-//! without an error means that Kafka has written a record, not that the intended replica leads.
+//! Kafka does not compare the expected state, so the caller must read it before and after the
+//! request. An outcome without an error means that Kafka has written a record, not that the
+//! intended replica leads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest, TopicName,
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -18,7 +23,8 @@ use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, PartitionOutcome, ResponseError, TopicPartition, WireError};
 use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 
-/// The first version of `AlterPartitionReassignments` with `AllowReplicationFactorChange` (KIP-860).
+/// The first version of `AlterPartitionReassignments` with `AllowReplicationFactorChange`
+/// (KIP-860).
 const FORBIDS_FACTOR_CHANGE_FROM: i16 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +44,8 @@ pub struct Reassigning {
 }
 
 impl Connection {
-    /// Changes replica lists. A partition can occur several times, see [`tanist_core::kafka::Request::Reassign`].
+    /// Changes replica lists. A partition can occur several times, see
+    /// [`tanist_core::kafka::Request::Reassign`].
     pub async fn reassign(
         &self,
         orders: &[Order],
@@ -47,7 +54,10 @@ impl Connection {
     ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
         let mut by_topic: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for order in orders {
-            let replicas = order.replicas.as_ref().map(|ids| ids.iter().copied().map(BrokerId).collect());
+            let replicas = order
+                .replicas
+                .as_ref()
+                .map(|ids| ids.iter().copied().map(BrokerId).collect());
             by_topic.entry(&order.partition.topic).or_default().push(
                 ReassignablePartition::default()
                     .with_partition_index(order.partition.partition)
@@ -55,37 +65,68 @@ impl Connection {
             );
         }
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
+            ReassignableTopic::default()
+                .with_name(topic_name(topic))
+                .with_partitions(partitions)
         });
-        let can_forbid_change = FORBIDS_FACTOR_CHANGE_FROM <= self.version(Api::AlterPartitionReassignments)?;
+        let can_forbid_change =
+            FORBIDS_FACTOR_CHANGE_FROM <= self.version(Api::AlterPartitionReassignments)?;
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(within))
             .with_allow_replication_factor_change(
                 !(can_forbid_change && factor_change == ReplicationFactorChange::Forbidden),
             )
             .with_topics(topics.collect());
-        self.call(Api::AlterPartitionReassignments, &request, decode_reassign, within).await
+        self.call(
+            Api::AlterPartitionReassignments,
+            &request,
+            decode_reassign,
+            within,
+        )
+        .await
     }
 
-    /// Asks whether Kafka accepts a broker as a replica, see [`tanist_core::kafka::Request::CheckReplica`].
+    /// Asks whether Kafka accepts a broker as a replica, see
+    /// [`tanist_core::kafka::Request::CheckReplica`].
     pub async fn check_replica(
         &self,
         partition: TopicPartition,
         broker: i32,
         within: Duration,
     ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
-        let (api, version) = (Api::AlterPartitionReassignments, self.version(Api::AlterPartitionReassignments)?);
+        let (api, version) = (
+            Api::AlterPartitionReassignments,
+            self.version(Api::AlterPartitionReassignments)?,
+        );
         if version < FORBIDS_FACTOR_CHANGE_FROM {
             let what = "Kafka would move the partition to this broker alone".to_owned();
             return Err(WireError::Unsendable { api, version, what });
         }
-        self.reassign(&[Order { partition, replicas: Some(vec![broker]) }], ReplicationFactorChange::Forbidden, within)
-            .await
+        self.reassign(
+            &[Order {
+                partition,
+                replicas: Some(vec![broker]),
+            }],
+            ReplicationFactorChange::Forbidden,
+            within,
+        )
+        .await
     }
 
-    pub async fn reassignments(&self, within: Duration) -> Result<Answer<Vec<Reassigning>>, WireError> {
-        let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(millis(within)).with_topics(None);
-        self.call(Api::ListPartitionReassignments, &request, decode_reassignments, within).await
+    pub async fn reassignments(
+        &self,
+        within: Duration,
+    ) -> Result<Answer<Vec<Reassigning>>, WireError> {
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_timeout_ms(millis(within))
+            .with_topics(None);
+        self.call(
+            Api::ListPartitionReassignments,
+            &request,
+            decode_reassignments,
+            within,
+        )
+        .await
     }
 
     pub async fn elect(
@@ -99,7 +140,9 @@ impl Connection {
             by_topic.entry(topic).or_default().push(*partition);
         }
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            TopicPartitions::default().with_topic(topic_name(topic)).with_partitions(partitions)
+            TopicPartitions::default()
+                .with_topic(topic_name(topic))
+                .with_partitions(partitions)
         });
         let kind = match kind {
             ElectionKind::Preferred => 0,
@@ -109,7 +152,8 @@ impl Connection {
             .with_election_type(kind)
             .with_topic_partitions(Some(topics.collect()))
             .with_timeout_ms(millis(within));
-        self.call(Api::ElectLeaders, &request, decode_elect, within).await
+        self.call(Api::ElectLeaders, &request, decode_elect, within)
+            .await
     }
 }
 
@@ -122,7 +166,10 @@ pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-pub(super) fn decode_reassign(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<PartitionOutcome>>, Malformed> {
+pub(super) fn decode_reassign(
+    reader: &mut Reader,
+    version: i16,
+) -> Result<Decoded<Vec<PartitionOutcome>>, Malformed> {
     let throttle_ms = reader.i32()?;
     if 1 <= version {
         let _allow_replication_factor_change = reader.bool()?;
@@ -131,15 +178,28 @@ pub(super) fn decode_reassign(reader: &mut Reader, version: i16) -> Result<Decod
     let message = reader.nullable_string()?;
     let body = outcomes(reader)?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message, body })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body,
+    })
 }
 
-pub(super) fn decode_elect(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<PartitionOutcome>>, Malformed> {
+pub(super) fn decode_elect(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<PartitionOutcome>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let body = outcomes(reader)?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message: None, body })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message: None,
+        body,
+    })
 }
 
 /// Decodes the outcomes, which have the same format in both answers.
@@ -151,7 +211,11 @@ fn outcomes(reader: &mut Reader) -> Result<Vec<PartitionOutcome>, Malformed> {
             let error = ResponseError::try_from_code(r.i16()?);
             let message = r.nullable_string()?;
             r.tags()?;
-            Ok(PartitionOutcome { partition, error, message })
+            Ok(PartitionOutcome {
+                partition,
+                error,
+                message,
+            })
         })?;
         r.tags()?;
         Ok(outcomes)
@@ -159,7 +223,10 @@ fn outcomes(reader: &mut Reader) -> Result<Vec<PartitionOutcome>, Malformed> {
     Ok(topics.into_iter().flatten().collect())
 }
 
-pub(super) fn decode_reassignments(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<Reassigning>>, Malformed> {
+pub(super) fn decode_reassignments(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<Reassigning>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
@@ -171,11 +238,21 @@ pub(super) fn decode_reassignments(reader: &mut Reader, _version: i16) -> Result
             let adding = r.node_ids()?;
             let removing = r.node_ids()?;
             r.tags()?;
-            Ok(Reassigning { partition, replicas, adding, removing })
+            Ok(Reassigning {
+                partition,
+                replicas,
+                adding,
+                removing,
+            })
         })?;
         r.tags()?;
         Ok(partitions)
     })?;
     reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message, body: topics.into_iter().flatten().collect() })
+    Ok(Decoded {
+        throttle_ms,
+        error,
+        message,
+        body: topics.into_iter().flatten().collect(),
+    })
 }

@@ -1,7 +1,7 @@
 //! `ListOffsets`: the log end offsets of replicas, and other offsets in the log of a leader.
 //!
-//! With replica ID -2, each broker returns the log end offset of its own replica, even if it is a follower or if the
-//! partition has no leader.
+//! With replica ID -2, each broker returns the log end offset of its own replica, even if it is a
+//! follower or if the partition has no leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub enum LogPoint {
     },
 }
 
-/// An offset, with the timestamp of its record for [`LogPoint::Time`]. `None` if all records are older than that time.
+/// An offset, with the timestamp of its record for [`LogPoint::Time`]. `None` if all records are
+/// older than that time.
 pub type FoundRecord = (TopicPartition, Option<(Offset, u64)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,13 +47,14 @@ pub struct EndOffset {
     pub partition: TopicPartition,
     /// The first offset that the log does not contain, or the error.
     pub end_offset: Result<i64, ResponseError>,
-    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal.
+    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are
+    /// equal.
     pub leader_epoch: Option<i32>,
 }
 
 impl Connection {
-    /// Reads the offsets of this broker's replicas in one request. Each partition may occur only once, or Kafka refuses
-    /// the request.
+    /// Reads the offsets of this broker's replicas in one request. Each partition may occur only
+    /// once, or Kafka refuses the request.
     pub async fn end_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -63,13 +65,14 @@ impl Connection {
             ReplicaSide::OwnLog => -2,
             ReplicaSide::HighWatermark => -1,
         };
-        let request =
-            request(partitions.iter().map(|partition| (partition, LATEST))).with_replica_id(BrokerId(replica));
+        let request = request(partitions.iter().map(|partition| (partition, LATEST)))
+            .with_replica_id(BrokerId(replica));
         self.call(Api::ListOffsets, &request, decode, within).await
     }
 
-    /// Looks up one point in the log of each of these partitions, which this broker must lead. Needs only the right
-    /// `Describe`. Do not mix [`LogPoint::LastStable`] with other points. Partitions with an error are missing in the answer.
+    /// Looks up one point in the log of each of these partitions, which this broker must lead.
+    /// Needs only the right `Describe`. Do not mix [`LogPoint::LastStable`] with other points.
+    /// Partitions with an error are missing in the answer.
     pub async fn look_up(
         &self,
         points: &[(TopicPartition, LogPoint)],
@@ -80,9 +83,14 @@ impl Connection {
             LogPoint::LastStable | LogPoint::HighWatermark => (partition, LATEST),
             LogPoint::Time { wall_ms } => (partition, i64::try_from(wall_ms).unwrap_or(i64::MAX)),
         });
-        let read_committed = points.iter().any(|(_, point)| *point == LogPoint::LastStable);
-        let request = request(timestamps).with_replica_id(BrokerId(-1)).with_isolation_level(read_committed.into());
-        self.call(Api::ListOffsets, &request, decode_found, within).await
+        let read_committed = points
+            .iter()
+            .any(|(_, point)| *point == LogPoint::LastStable);
+        let request = request(timestamps)
+            .with_replica_id(BrokerId(-1))
+            .with_isolation_level(read_committed.into());
+        self.call(Api::ListOffsets, &request, decode_found, within)
+            .await
     }
 }
 
@@ -97,23 +105,38 @@ fn request<'a>(timestamps: impl Iterator<Item = (&'a TopicPartition, i64)>) -> L
         );
     }
     let topics = by_topic.into_iter().map(|(topic, partitions)| {
-        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
+        ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions)
     });
     ListOffsetsRequest::default().with_topics(topics.collect())
 }
 
-fn decode_found(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<FoundRecord>>, Malformed> {
-    let Decoded { throttle_ms, body, .. } = decode_each(reader, |reader, topic| {
+fn decode_found(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<FoundRecord>>, Malformed> {
+    let Decoded {
+        throttle_ms, body, ..
+    } = decode_each(reader, |reader, topic| {
         let (partition, error) = (TopicPartition::new(topic, reader.i32()?), reader.i16()?);
         let (wall_ms, offset, _leader_epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
         reader.tags()?;
-        let record = u64::try_from(offset).ok().map(|offset| (Offset(offset), u64::try_from(wall_ms).unwrap_or(0)));
+        let record = u64::try_from(offset)
+            .ok()
+            .map(|offset| (Offset(offset), u64::try_from(wall_ms).unwrap_or(0)));
         Ok((error == 0).then_some((partition, record)))
     })?;
-    Ok(Decoded::of(throttle_ms, body.into_iter().flatten().collect()))
+    Ok(Decoded::of(
+        throttle_ms,
+        body.into_iter().flatten().collect(),
+    ))
 }
 
-pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<EndOffset>>, Malformed> {
+pub(super) fn decode(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<Vec<EndOffset>>, Malformed> {
     decode_each(reader, partition)
 }
 
@@ -129,7 +152,10 @@ fn decode_each<T>(
         Ok(partitions)
     })?;
     reader.tags()?;
-    Ok(Decoded::of(throttle_ms, topics.into_iter().flatten().collect()))
+    Ok(Decoded::of(
+        throttle_ms,
+        topics.into_iter().flatten().collect(),
+    ))
 }
 
 fn partition(reader: &mut Reader, topic: &str) -> Result<EndOffset, Malformed> {
@@ -142,7 +168,13 @@ fn partition(reader: &mut Reader, topic: &str) -> Result<EndOffset, Malformed> {
     let end_offset = match (error, offset) {
         (Some(error), _) => Err(error),
         (None, Some(offset)) => Ok(offset),
-        (None, None) => return Err(reader.malformed("a partition has neither an offset nor an error")),
+        (None, None) => {
+            return Err(reader.malformed("a partition has neither an offset nor an error"));
+        }
     };
-    Ok(EndOffset { partition, end_offset, leader_epoch })
+    Ok(EndOffset {
+        partition,
+        end_offset,
+        leader_epoch,
+    })
 }

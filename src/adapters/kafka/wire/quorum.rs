@@ -1,7 +1,7 @@
 //! `DescribeQuorum`: the position of every controller and broker in the metadata log.
 //!
-//! The active controller answers. A broker forwards the request, and a standby controller refuses it with
-//! `NOT_LEADER_OR_FOLLOWER`.
+//! The active controller answers. A broker forwards the request, and a standby controller refuses
+//! it with `NOT_LEADER_OR_FOLLOWER`.
 
 use std::time::Duration;
 
@@ -54,41 +54,76 @@ impl Connection {
             .with_topic_name(topic_name(METADATA_TOPIC))
             .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        self.call(Api::DescribeQuorum, &request, decode, within).await
+        self.call(Api::DescribeQuorum, &request, decode, within)
+            .await
     }
 }
 
 pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
-    let message = if 2 <= version { reader.nullable_string()? } else { None };
+    let message = if 2 <= version {
+        reader.nullable_string()?
+    } else {
+        None
+    };
     let topics = reader.array(3, |r| {
         let _name = r.string()?;
         let partitions = r.array(25, |r| partition(r, version))?;
         r.tags()?;
         Ok(partitions)
     })?;
-    let nodes = if 2 <= version { reader.array(6, node)? } else { Vec::new() };
+    let nodes = if 2 <= version {
+        reader.array(6, node)?
+    } else {
+        Vec::new()
+    };
     reader.tags()?;
     let part = topics.into_iter().flatten().next();
     if error.is_some() {
-        return Ok(Decoded { throttle_ms: 0, error, message, body: Quorum::default() });
+        return Ok(Decoded {
+            throttle_ms: 0,
+            error,
+            message,
+            body: Quorum::default(),
+        });
     }
-    let Some(part) = part else { return Err(reader.malformed("the metadata partition is missing in the answer")) };
-    Ok(Decoded { body: Quorum { nodes, ..part.body }, ..part })
+    let Some(part) = part else {
+        return Err(reader.malformed("the metadata partition is missing in the answer"));
+    };
+    Ok(Decoded {
+        body: Quorum { nodes, ..part.body },
+        ..part
+    })
 }
 
 fn partition(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
     let _index = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
-    let message = if 2 <= version { reader.nullable_string()? } else { None };
+    let message = if 2 <= version {
+        reader.nullable_string()?
+    } else {
+        None
+    };
     let leader = reader.node_id_or_none()?;
     let leader_epoch = reader.i32()?;
     let high_watermark = reader.i64_or_none()?;
     let voters = reader.array(29, |r| replica(r, version))?;
     let observers = reader.array(29, |r| replica(r, version))?;
     reader.tags()?;
-    let body = Quorum { leader, leader_epoch, high_watermark, voters, observers, nodes: Vec::new() };
-    Ok(Decoded { throttle_ms: 0, error, message, body })
+    let body = Quorum {
+        leader,
+        leader_epoch,
+        high_watermark,
+        voters,
+        observers,
+        nodes: Vec::new(),
+    };
+    Ok(Decoded {
+        throttle_ms: 0,
+        error,
+        message,
+        body,
+    })
 }
 
 fn replica(reader: &mut Reader, version: i16) -> Result<QuorumReplica, Malformed> {
@@ -100,7 +135,12 @@ fn replica(reader: &mut Reader, version: i16) -> Result<QuorumReplica, Malformed
     let last_fetch_ms = reader.i64_or_none()?;
     let last_caught_up_ms = reader.i64_or_none()?;
     reader.tags()?;
-    Ok(QuorumReplica { id, log_end_offset, last_fetch_ms, last_caught_up_ms })
+    Ok(QuorumReplica {
+        id,
+        log_end_offset,
+        last_fetch_ms,
+        last_caught_up_ms,
+    })
 }
 
 fn node(reader: &mut Reader) -> Result<QuorumNode, Malformed> {

@@ -1,7 +1,8 @@
 //! Decodes Kafka's flexible encoding from untrusted bytes.
 //!
-//! An array may only have as many elements as the remaining bytes can contain. An invalid length therefore cannot make
-//! the process allocate much more memory than it has received. Nothing here panics.
+//! An array may only have as many elements as the remaining bytes can contain. An invalid length
+//! therefore cannot make the process allocate much more memory than it has received. Nothing here
+//! panics.
 
 use bytes::{Buf, Bytes};
 use uuid::Uuid;
@@ -38,7 +39,10 @@ impl Reader {
     }
 
     pub fn malformed(&self, what: &'static str) -> Malformed {
-        Malformed { what, left_bytes: self.bytes.len() }
+        Malformed {
+            what,
+            left_bytes: self.bytes.len(),
+        }
     }
 
     fixed! {
@@ -65,7 +69,8 @@ impl Reader {
             let byte = u64::from(self.u8()?);
             value |= (byte & 0x7f) << (7 * position);
             if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_wide| self.malformed("a varint is wider than 32 bits"));
+                return u32::try_from(value)
+                    .map_err(|_wide| self.malformed("a varint is wider than 32 bits"));
             }
         }
         Err(self.malformed("a varint does not end"))
@@ -83,7 +88,9 @@ impl Reader {
         let raw = self.uvarint()?;
         match raw.checked_sub(1) {
             None => Ok(None),
-            Some(length) => usize::try_from(length).map(Some).map_err(|_wide| self.malformed("a length is too large")),
+            Some(length) => usize::try_from(length)
+                .map(Some)
+                .map_err(|_wide| self.malformed("a length is too large")),
         }
     }
 
@@ -95,7 +102,9 @@ impl Reader {
     }
 
     pub fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
-        let Some(raw) = self.nullable_bytes()? else { return Ok(None) };
+        let Some(raw) = self.nullable_bytes()? else {
+            return Ok(None);
+        };
         match std::str::from_utf8(&raw) {
             Ok(text) => Ok(Some(text.to_owned())),
             Err(_invalid) => Err(self.malformed("a string is not UTF-8")),
@@ -103,7 +112,8 @@ impl Reader {
     }
 
     pub fn string(&mut self) -> Result<String, Malformed> {
-        self.nullable_string()?.ok_or_else(|| self.malformed("a required string is null"))
+        self.nullable_string()?
+            .ok_or_else(|| self.malformed("a required string is null"))
     }
 
     /// Reads an array whose elements have at least `element_bytes_min` bytes each.
@@ -112,7 +122,8 @@ impl Reader {
         element_bytes_min: usize,
         element: impl FnMut(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Vec<T>, Malformed> {
-        self.nullable_array(element_bytes_min, element)?.ok_or_else(|| self.malformed("a required array is null"))
+        self.nullable_array(element_bytes_min, element)?
+            .ok_or_else(|| self.malformed("a required array is null"))
     }
 
     pub fn nullable_array<T>(
@@ -167,12 +178,16 @@ impl Reader {
     }
 
     /// Reads the tagged fields of a structure and passes each one to `field`.
-    pub fn tagged(&mut self, mut field: impl FnMut(u32, &mut Self) -> Result<(), Malformed>) -> Result<(), Malformed> {
+    pub fn tagged(
+        &mut self,
+        mut field: impl FnMut(u32, &mut Self) -> Result<(), Malformed>,
+    ) -> Result<(), Malformed> {
         let count = self.uvarint()?;
         for _ in 0..count {
             let tag = self.uvarint()?;
             let length = self.uvarint()?;
-            let length = usize::try_from(length).map_err(|_wide| self.malformed("a length is too large"))?;
+            let length =
+                usize::try_from(length).map_err(|_wide| self.malformed("a length is too large"))?;
             let mut value = Self::new(self.take(length)?);
             field(tag, &mut value)?;
         }
@@ -180,6 +195,10 @@ impl Reader {
     }
 
     pub fn end(&self) -> Result<(), Malformed> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(self.malformed("there are bytes after the end of the answer")) }
+        if self.bytes.is_empty() {
+            Ok(())
+        } else {
+            Err(self.malformed("there are bytes after the end of the answer"))
+        }
     }
 }

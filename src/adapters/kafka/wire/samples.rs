@@ -2,11 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse,
-    CreatePartitionsResponse, CreateTopicsResponse, DescribeAclsResponse, DescribeClusterResponse,
-    DescribeConfigsResponse, DescribeGroupsResponse, DescribeLogDirsResponse, DescribeQuorumResponse,
-    DescribeTopicPartitionsResponse, ElectLeadersResponse, GroupId, IncrementalAlterConfigsResponse,
-    ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
+    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId,
+    ConsumerGroupDescribeResponse, CreatePartitionsResponse, CreateTopicsResponse,
+    DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
+    DescribeLogDirsResponse, DescribeQuorumResponse, DescribeTopicPartitionsResponse,
+    ElectLeadersResponse, GroupId, IncrementalAlterConfigsResponse, ListGroupsResponse,
+    ListOffsetsResponse, ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
     SaslAuthenticateResponse, SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
@@ -34,11 +35,18 @@ fn ids(values: &[i32]) -> Vec<BrokerId> {
 
 fn sample(api: Api, version: i16, answer: &impl Encodable) -> Sample {
     let mut bytes = BytesMut::new();
-    if 1 <= ApiKey::try_from(api.key()).unwrap().response_header_version(version) {
+    if 1 <= ApiKey::try_from(api.key())
+        .unwrap()
+        .response_header_version(version)
+    {
         bytes.extend_from_slice(&[0]);
     }
     answer.encode(&mut bytes, version).unwrap();
-    Sample { api, version, bytes: bytes.freeze() }
+    Sample {
+        api,
+        version,
+        bytes: bytes.freeze(),
+    }
 }
 
 fn metadata() -> MetadataResponse {
@@ -59,7 +67,11 @@ fn metadata() -> MetadataResponse {
         .with_replica_nodes(ids(&[1, 2]))
         .with_isr_nodes(ids(&[2]))
         .with_offline_replicas(ids(&[1]));
-    let leaderless = partition.clone().with_partition_index(1).with_leader_id(BrokerId(-1)).with_error_code(5);
+    let leaderless = partition
+        .clone()
+        .with_partition_index(1)
+        .with_leader_id(BrokerId(-1))
+        .with_error_code(5);
     MetadataResponse::default()
         .with_throttle_time_ms(3)
         .with_brokers(vec![broker(1, Some("a")), broker(2, None)])
@@ -92,12 +104,19 @@ fn eligible() -> DescribeTopicPartitionsResponse {
                 .with_topic_id(Uuid::from_u128(2))
                 .with_partitions(vec![partition]),
         ])
-        .with_next_cursor(Some(Cursor::default().with_topic_name(topic("t")).with_partition_index(4)))
+        .with_next_cursor(Some(
+            Cursor::default()
+                .with_topic_name(topic("t"))
+                .with_partition_index(4),
+        ))
 }
 
 fn nodes(version: i16) -> DescribeClusterResponse {
     use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
-    let node = DescribeClusterBroker::default().with_broker_id(BrokerId(5)).with_host(text("h")).with_port(1);
+    let node = DescribeClusterBroker::default()
+        .with_broker_id(BrokerId(5))
+        .with_host(text("h"))
+        .with_port(1);
     DescribeClusterResponse::default()
         .with_endpoint_type(1)
         .with_cluster_id(text("c"))
@@ -106,11 +125,18 @@ fn nodes(version: i16) -> DescribeClusterResponse {
 }
 
 pub(super) fn nodes_allowing(bits: i32) -> Bytes {
-    sample(Api::DescribeCluster, 2, &nodes(2).with_cluster_authorized_operations(bits)).bytes
+    sample(
+        Api::DescribeCluster,
+        2,
+        &nodes(2).with_cluster_authorized_operations(bits),
+    )
+    .bytes
 }
 
 fn quorum_of(version: i16) -> DescribeQuorumResponse {
-    use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
+    use kafka_protocol::messages::describe_quorum_response::{
+        Listener, Node, PartitionData, ReplicaState, TopicData,
+    };
     let replica = |id: i32, end: i64| {
         ReplicaState::default()
             .with_replica_id(BrokerId(id))
@@ -125,58 +151,108 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
         .with_current_voters(vec![replica(101, 41)])
         .with_observers(vec![replica(1, -1)])
         .with_error_message((2 <= version).then(StrBytes::new));
-    let topics = vec![TopicData::default().with_topic_name(topic("m")).with_partitions(vec![partition])];
-    let listener = Listener::default().with_name(text("CONTROLLER")).with_host(text("h")).with_port(9093);
-    let node = Node::default().with_node_id(BrokerId(101)).with_listeners(vec![listener]);
+    let topics = vec![
+        TopicData::default()
+            .with_topic_name(topic("m"))
+            .with_partitions(vec![partition]),
+    ];
+    let listener = Listener::default()
+        .with_name(text("CONTROLLER"))
+        .with_host(text("h"))
+        .with_port(9093);
+    let node = Node::default()
+        .with_node_id(BrokerId(101))
+        .with_listeners(vec![listener]);
     let answer = DescribeQuorumResponse::default().with_topics(topics);
-    if version < 2 { answer } else { answer.with_nodes(vec![node]) }
+    if version < 2 {
+        answer
+    } else {
+        answer.with_nodes(vec![node])
+    }
 }
 
 fn ends() -> ListOffsetsResponse {
-    use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-    let end = ListOffsetsPartitionResponse::default().with_offset(77).with_leader_epoch(5);
-    let lost = ListOffsetsPartitionResponse::default().with_partition_index(1).with_error_code(56).with_offset(-1);
-    ListOffsetsResponse::default()
-        .with_topics(vec![ListOffsetsTopicResponse::default().with_name(topic("t")).with_partitions(vec![end, lost])])
+    use kafka_protocol::messages::list_offsets_response::{
+        ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    };
+    let end = ListOffsetsPartitionResponse::default()
+        .with_offset(77)
+        .with_leader_epoch(5);
+    let lost = ListOffsetsPartitionResponse::default()
+        .with_partition_index(1)
+        .with_error_code(56)
+        .with_offset(-1);
+    ListOffsetsResponse::default().with_topics(vec![
+        ListOffsetsTopicResponse::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![end, lost]),
+    ])
 }
 
 fn dirs() -> DescribeLogDirsResponse {
     use kafka_protocol::messages::describe_log_dirs_response::{
         DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
     };
-    let replica = DescribeLogDirsPartition::default().with_partition_size(1024).with_is_future_key(true);
-    let topics = vec![DescribeLogDirsTopic::default().with_name(topic("t")).with_partitions(vec![replica])];
+    let replica = DescribeLogDirsPartition::default()
+        .with_partition_size(1024)
+        .with_is_future_key(true);
+    let topics = vec![
+        DescribeLogDirsTopic::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![replica]),
+    ];
     DescribeLogDirsResponse::default().with_results(vec![
-        DescribeLogDirsResult::default().with_log_dir(text("/d")).with_topics(topics).with_usable_bytes(10),
+        DescribeLogDirsResult::default()
+            .with_log_dir(text("/d"))
+            .with_topics(topics)
+            .with_usable_bytes(10),
     ])
 }
 
-/// `kafka-protocol` only knows versions up to 4. Version 5 has an additional byte after the free space.
+/// `kafka-protocol` only knows versions up to 4. Version 5 has an additional byte after the free
+/// space.
 fn cordoned() -> Sample {
     let Sample { api, bytes, .. } = sample(Api::DescribeLogDirs, 4, &dirs());
     let mut bytes = bytes.to_vec();
     bytes.insert(bytes.len() - 2, 1);
-    Sample { api, version: 5, bytes: bytes.into() }
+    Sample {
+        api,
+        version: 5,
+        bytes: bytes.into(),
+    }
 }
 
 fn settings() -> DescribeConfigsResponse {
     use kafka_protocol::messages::describe_configs_response::{
         DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
     };
-    let synonym = DescribeConfigsSynonym::default().with_name(text("s")).with_value(Some(text("1")));
+    let synonym = DescribeConfigsSynonym::default()
+        .with_name(text("s"))
+        .with_value(Some(text("1")));
     let entry = DescribeConfigsResourceResult::default()
         .with_name(text("min.insync.replicas"))
         .with_value(Some(text("2")))
         .with_config_source(1)
         .with_synonyms(vec![synonym]);
-    let found = DescribeConfigsResult::default().with_resource_type(2).with_resource_name(text("t"));
-    let refused = DescribeConfigsResult::default().with_resource_type(4).with_resource_name(text("3"));
-    DescribeConfigsResponse::default().with_results(vec![found.with_configs(vec![entry]), refused.with_error_code(31)])
+    let found = DescribeConfigsResult::default()
+        .with_resource_type(2)
+        .with_resource_name(text("t"));
+    let refused = DescribeConfigsResult::default()
+        .with_resource_type(4)
+        .with_resource_name(text("3"));
+    DescribeConfigsResponse::default().with_results(vec![
+        found.with_configs(vec![entry]),
+        refused.with_error_code(31),
+    ])
 }
 
 fn created() -> CreateTopicsResponse {
-    use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
-    let config = CreatableTopicConfigs::default().with_name(text("n")).with_value(Some(text("v")));
+    use kafka_protocol::messages::create_topics_response::{
+        CreatableTopicConfigs, CreatableTopicResult,
+    };
+    let config = CreatableTopicConfigs::default()
+        .with_name(text("n"))
+        .with_value(Some(text("v")));
     CreateTopicsResponse::default().with_topics(vec![
         CreatableTopicResult::default()
             .with_name(topic("t"))
@@ -196,7 +272,9 @@ fn extended() -> CreatePartitionsResponse {
 
 fn altered() -> IncrementalAlterConfigsResponse {
     use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-    let done = AlterConfigsResourceResponse::default().with_resource_type(2).with_resource_name(text("t"));
+    let done = AlterConfigsResourceResponse::default()
+        .with_resource_type(2)
+        .with_resource_name(text("t"));
     let refused = AlterConfigsResourceResponse::default()
         .with_resource_type(4)
         .with_resource_name(text("3"))
@@ -206,10 +284,16 @@ fn altered() -> IncrementalAlterConfigsResponse {
 }
 
 fn elected() -> ElectLeadersResponse {
-    use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-    let no = PartitionResult::default().with_error_code(84).with_error_message(Some(text("not needed")));
+    use kafka_protocol::messages::elect_leaders_response::{
+        PartitionResult, ReplicaElectionResult,
+    };
+    let no = PartitionResult::default()
+        .with_error_code(84)
+        .with_error_message(Some(text("not needed")));
     ElectLeadersResponse::default().with_replica_election_results(vec![
-        ReplicaElectionResult::default().with_topic(topic("t")).with_partition_result(vec![no]),
+        ReplicaElectionResult::default()
+            .with_topic(topic("t"))
+            .with_partition_result(vec![no]),
     ])
 }
 
@@ -217,9 +301,14 @@ fn reassigned() -> AlterPartitionReassignmentsResponse {
     use kafka_protocol::messages::alter_partition_reassignments_response::{
         ReassignablePartitionResponse, ReassignableTopicResponse,
     };
-    let yes = ReassignablePartitionResponse::default().with_partition_index(2).with_error_message(None);
-    AlterPartitionReassignmentsResponse::default()
-        .with_responses(vec![ReassignableTopicResponse::default().with_name(topic("t")).with_partitions(vec![yes])])
+    let yes = ReassignablePartitionResponse::default()
+        .with_partition_index(2)
+        .with_error_message(None);
+    AlterPartitionReassignmentsResponse::default().with_responses(vec![
+        ReassignableTopicResponse::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![yes]),
+    ])
 }
 
 fn reassigning() -> ListPartitionReassignmentsResponse {
@@ -230,13 +319,19 @@ fn reassigning() -> ListPartitionReassignmentsResponse {
         .with_replicas(ids(&[1, 2, 3]))
         .with_adding_replicas(ids(&[3]))
         .with_removing_replicas(ids(&[1]));
-    ListPartitionReassignmentsResponse::default()
-        .with_topics(vec![OngoingTopicReassignment::default().with_name(topic("t")).with_partitions(vec![one])])
+    ListPartitionReassignmentsResponse::default().with_topics(vec![
+        OngoingTopicReassignment::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![one]),
+    ])
 }
 
 fn offered() -> ApiVersionsResponse {
     use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
-    let range = ApiVersion::default().with_api_key(3).with_min_version(0).with_max_version(13);
+    let range = ApiVersion::default()
+        .with_api_key(3)
+        .with_min_version(0)
+        .with_max_version(13);
     let feature = FinalizedFeatureKey::default()
         .with_name(text("eligible.leader.replicas.version"))
         .with_max_version_level(1)
@@ -248,18 +343,29 @@ fn offered() -> ApiVersionsResponse {
 }
 
 fn offered_mechanisms() -> SaslHandshakeResponse {
-    SaslHandshakeResponse::default().with_error_code(33).with_mechanisms(vec![text("PLAIN"), text("SCRAM-SHA-512")])
+    SaslHandshakeResponse::default()
+        .with_error_code(33)
+        .with_mechanisms(vec![text("PLAIN"), text("SCRAM-SHA-512")])
 }
 
 fn logged_in() -> SaslAuthenticateResponse {
-    SaslAuthenticateResponse::default().with_auth_bytes(vec![1, 2].into()).with_session_lifetime_ms(5_000)
+    SaslAuthenticateResponse::default()
+        .with_auth_bytes(vec![1, 2].into())
+        .with_session_lifetime_ms(5_000)
 }
 
 fn acls() -> DescribeAclsResponse {
     use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-    let acl = AclDescription::default().with_principal(text("User:a")).with_host(text("*"));
+    let acl = AclDescription::default()
+        .with_principal(text("User:a"))
+        .with_host(text("*"));
     // The resource types are topic, group and cluster, and the pattern types literal and prefixed.
-    let resources = [(2, "*", 3), (2, "audit-", 4), (3, "readers", 3), (4, "kafka-cluster", 3)];
+    let resources = [
+        (2, "*", 3),
+        (2, "audit-", 4),
+        (3, "readers", 3),
+        (4, "kafka-cluster", 3),
+    ];
     let resources = resources.map(|(kind, name, pattern)| {
         DescribeAclsResource::default()
             .with_resource_type(kind)
@@ -273,20 +379,34 @@ fn acls() -> DescribeAclsResponse {
 fn groups(version: i16) -> ListGroupsResponse {
     use kafka_protocol::messages::list_groups_response::ListedGroup;
     let group = |name, protocol_type, group_type| {
-        let group = ListedGroup::default().with_group_id(GroupId(text(name))).with_protocol_type(text(protocol_type));
-        group.with_group_state(text("Stable")).with_group_type(text(if version < 5 { "" } else { group_type }))
+        let group = ListedGroup::default()
+            .with_group_id(GroupId(text(name)))
+            .with_protocol_type(text(protocol_type));
+        group
+            .with_group_state(text("Stable"))
+            .with_group_type(text(if version < 5 { "" } else { group_type }))
     };
-    let groups = vec![group("readers", "consumer", "consumer"), group("workers", "connect", "classic")];
+    let groups = vec![
+        group("readers", "consumer", "consumer"),
+        group("workers", "connect", "classic"),
+    ];
     ListGroupsResponse::default().with_groups(groups)
 }
 
 fn classic_members() -> DescribeGroupsResponse {
-    use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-    let member = DescribedGroupMember::default().with_client_id(text("app")).with_client_host(text("/10.0.0.7"));
+    use kafka_protocol::messages::describe_groups_response::{
+        DescribedGroup, DescribedGroupMember,
+    };
+    let member = DescribedGroupMember::default()
+        .with_client_id(text("app"))
+        .with_client_host(text("/10.0.0.7"));
     // Version 0, the topic t with the partition 3, and no user data.
-    let assignment = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x03\xff\xff\xff\xff");
+    let assignment =
+        Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x03\xff\xff\xff\xff");
     let members = vec![member.clone().with_member_assignment(assignment), member];
-    let group = DescribedGroup::default().with_group_id(GroupId(text("readers"))).with_members(members);
+    let group = DescribedGroup::default()
+        .with_group_id(GroupId(text("readers")))
+        .with_members(members);
     DescribeGroupsResponse::default().with_groups(vec![group])
 }
 
@@ -294,11 +414,19 @@ fn members() -> ConsumerGroupDescribeResponse {
     use kafka_protocol::messages::consumer_group_describe_response::{
         Assignment, DescribedGroup, Member, TopicPartitions,
     };
-    let partitions = TopicPartitions::default().with_topic_name(topic("t")).with_partitions(vec![3]);
-    let member = Member::default().with_instance_id(Some(text("app-1"))).with_client_id(text("app"));
-    let member = member.with_assignment(Assignment::default().with_topic_partitions(vec![partitions]));
+    let partitions = TopicPartitions::default()
+        .with_topic_name(topic("t"))
+        .with_partitions(vec![3]);
+    let member = Member::default()
+        .with_instance_id(Some(text("app-1")))
+        .with_client_id(text("app"));
+    let member =
+        member.with_assignment(Assignment::default().with_topic_partitions(vec![partitions]));
     let group = |name| DescribedGroup::default().with_group_id(GroupId(text(name)));
-    let groups = vec![group("readers").with_members(vec![member]), group("secret").with_error_code(30)];
+    let groups = vec![
+        group("readers").with_members(vec![member]),
+        group("secret").with_error_code(30),
+    ];
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
@@ -308,7 +436,9 @@ fn positions() -> OffsetFetchResponse {
     };
     let read = |name, position| {
         let partition = OffsetFetchResponsePartitions::default().with_committed_offset(position);
-        OffsetFetchResponseTopics::default().with_name(topic(name)).with_partitions(vec![partition])
+        OffsetFetchResponseTopics::default()
+            .with_name(topic(name))
+            .with_partitions(vec![partition])
     };
     // A group has no position in a topic that it has not read yet.
     let group = OffsetFetchResponseGroup::default()
@@ -346,8 +476,16 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::CreatePartitions, 3, &extended()),
         sample(Api::ElectLeaders, 2, &elected()),
         sample(Api::AlterPartitionReassignments, 0, &kept),
-        sample(Api::AlterPartitionReassignments, 1, &reassigned().with_allow_replication_factor_change(false)),
+        sample(
+            Api::AlterPartitionReassignments,
+            1,
+            &reassigned().with_allow_replication_factor_change(false),
+        ),
         sample(Api::IncrementalAlterConfigs, 1, &altered()),
-        sample(Api::UnregisterBroker, 0, &UnregisterBrokerResponse::default().with_error_code(102)),
+        sample(
+            Api::UnregisterBroker,
+            0,
+            &UnregisterBrokerResponse::default().with_error_code(102),
+        ),
     ]
 }

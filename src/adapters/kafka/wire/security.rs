@@ -1,6 +1,7 @@
 //! What the connections to the brokers share: certificates, passwords, and the failed logins.
 //!
-//! The files are read again when they change, so that renewed certificates and new passwords need no restart.
+//! The files are read again when they change, so that renewed certificates and new passwords need
+//! no restart.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,22 +18,25 @@ use super::Endpoint;
 use super::SECTION;
 use super::login::SaltedPassword;
 use super::tls::{self, TlsConnector};
-use super::token::{self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions};
+use super::token::{
+    self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions,
+};
 use crate::adapters::clock;
 use tanist_model::login::{CertificateExpiry, LoginFailure, SaslMechanism};
 
-/// How often the files are compared with what is in use. Kubernetes replaces whole directories by links, which a watch
-/// on a file would miss.
+/// How often the files are compared with what is in use. Kubernetes replaces whole directories by
+/// links, which a watch on a file would miss.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// After a refused login, the files are read again, but not more often than this.
 const FILE_CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The pause after the first failed login at a broker. It doubles with each further failure, because some user
-/// directories lock an account after a few refused logins.
+/// The pause after the first failed login at a broker. It doubles with each further failure,
+/// because some user directories lock an account after a few refused logins.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// A failed login is no longer reported after this time, because the broker may have left the cluster.
+/// A failed login is no longer reported after this time, because the broker may have left the
+/// cluster.
 const FAILURE_REPORTED_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +49,8 @@ pub struct SecurityOptions {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// The authorities that sign the listener's certificates. `None` means those that the operating system trusts.
+    /// The authorities that sign the listener's certificates. `None` means those that the operating
+    /// system trusts.
     pub ca: Option<PathBuf>,
     /// This node's certificate and its private key.
     pub certificate: Option<(PathBuf, PathBuf)>,
@@ -64,7 +69,8 @@ pub struct SaslOptions {
     pub mechanism: SaslMechanism,
     /// For OAUTHBEARER the client ID.
     pub user: String,
-    /// For OAUTHBEARER the secret of the client. Without `token`, the file contains the token itself.
+    /// For OAUTHBEARER the secret of the client. Without `token`, the file contains the token
+    /// itself.
     pub password_file: PathBuf,
     /// Where to fetch tokens for OAUTHBEARER.
     pub token: Option<TokenOptions>,
@@ -82,11 +88,15 @@ pub struct LoginError {
 
 impl LoginError {
     pub(super) fn new(failure: LoginFailure, text: impl Into<String>) -> Self {
-        Self { failure, text: text.into() }
+        Self {
+            failure,
+            text: text.into(),
+        }
     }
 }
 
-/// Replaces the names of settings in a message with those that a person without a settings file has written.
+/// Replaces the names of settings in a message with those that a person without a settings file has
+/// written.
 pub type Reword = Arc<dyn Fn(&str) -> String + Send + Sync>;
 
 /// How connections to the brokers are secured. Clones share all files and failures.
@@ -141,7 +151,9 @@ pub(super) struct Credentials {
 
 impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Security").field("options", &self.options).finish_non_exhaustive()
+        f.debug_struct("Security")
+            .field("options", &self.options)
+            .finish_non_exhaustive()
     }
 }
 
@@ -150,46 +162,70 @@ pub(super) type FileContents = BTreeMap<PathBuf, Result<Vec<u8>, String>>;
 
 impl SecurityOptions {
     fn uses_token(&self) -> bool {
-        self.sasl.as_ref().is_some_and(|sasl| sasl.mechanism == SaslMechanism::OauthBearer)
+        self.sasl
+            .as_ref()
+            .is_some_and(|sasl| sasl.mechanism == SaslMechanism::OauthBearer)
     }
 
     fn token(&self) -> Option<(&SaslOptions, &TokenOptions)> {
-        self.sasl.as_ref().and_then(|sasl| Some((sasl, sasl.token.as_ref()?)))
+        self.sasl
+            .as_ref()
+            .and_then(|sasl| Some((sasl, sasl.token.as_ref()?)))
     }
 
     fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let tls = self.tls.iter().flat_map(|tls| {
-            let (certificate, key) = tls.certificate.as_ref().map(|(certificate, key)| (certificate, key)).unzip();
+            let (certificate, key) = tls
+                .certificate
+                .as_ref()
+                .map(|(certificate, key)| (certificate, key))
+                .unzip();
             [tls.ca.as_ref(), certificate, key]
         });
-        tls.flatten().chain(self.sasl.iter().map(|sasl| &sasl.password_file))
+        tls.flatten()
+            .chain(self.sasl.iter().map(|sasl| &sasl.password_file))
     }
 }
 
 /// Returns the contents of a file.
 ///
 /// `key` is the name of the setting in the section.
-pub(super) fn file_content<'a>(files: &'a FileContents, key: &str, path: &Path) -> Result<&'a [u8], LoginError> {
+pub(super) fn file_content<'a>(
+    files: &'a FileContents,
+    key: &str,
+    path: &Path,
+) -> Result<&'a [u8], LoginError> {
     let problem = match files.get(path) {
         Some(Ok(content)) => return Ok(content),
         Some(Err(error)) => error.as_str(),
         None => "it was not read",
     };
     let text = format!(
-        "this node cannot read {} ({problem}): correct the file and its permissions, or {SECTION}.{key}",
+        "this node cannot read {} ({problem}): correct the file and its permissions, or \
+         {SECTION}.{key}",
         path.display()
     );
     Err(LoginError::new(LoginFailure::UnusableFile, text))
 }
 
 fn read_files(options: &SecurityOptions) -> FileContents {
-    options.files().map(|path| (path.clone(), std::fs::read(path).map_err(|error| error.to_string()))).collect()
+    options
+        .files()
+        .map(|path| {
+            (
+                path.clone(),
+                std::fs::read(path).map_err(|error| error.to_string()),
+            )
+        })
+        .collect()
 }
 
 fn digest(files: &FileContents) -> [u8; 32] {
     let mut hasher = Sha256::new();
     for content in files.values() {
-        let bytes = content.as_ref().map_or_else(String::as_bytes, Vec::as_slice);
+        let bytes = content
+            .as_ref()
+            .map_or_else(String::as_bytes, Vec::as_slice);
         hasher.update(bytes.len().to_be_bytes());
         hasher.update(bytes);
     }
@@ -199,29 +235,48 @@ fn digest(files: &FileContents) -> [u8; 32] {
 impl Credentials {
     fn from_files(options: &SecurityOptions, files: &FileContents) -> Result<Self, LoginError> {
         let mut certificate_expiry = Vec::new();
-        let tls = options.tls.as_ref().map(|tls| tls::connector(tls, files, &mut certificate_expiry)).transpose()?;
-        let password = options.sasl.as_ref().map(|sasl| password(sasl, files)).transpose()?;
-        Ok(Self { tls, password, salted_password: Mutex::default(), certificate_expiry })
+        let tls = options
+            .tls
+            .as_ref()
+            .map(|tls| tls::connector(tls, files, &mut certificate_expiry))
+            .transpose()?;
+        let password = options
+            .sasl
+            .as_ref()
+            .map(|sasl| password(sasl, files))
+            .transpose()?;
+        Ok(Self {
+            tls,
+            password,
+            salted_password: Mutex::default(),
+            certificate_expiry,
+        })
     }
 }
 
 /// Returns the password. A newline at the end of its file does not count.
 fn password(sasl: &SaslOptions, files: &FileContents) -> Result<SecretSlice<u8>, LoginError> {
     let is_token = sasl.mechanism == SaslMechanism::OauthBearer && sasl.token.is_none();
-    let key = if is_token { "oauth.token_url" } else { "sasl.password_file" };
+    let key = if is_token {
+        "oauth.token_url"
+    } else {
+        "sasl.password_file"
+    };
     let content = file_content(files, key, &sasl.password_file)?;
     let line = content.strip_suffix(b"\n").unwrap_or(content);
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     if line.is_empty() {
         let path = sasl.password_file.display();
-        let text = format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
+        let text =
+            format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
         return Err(LoginError::new(LoginFailure::UnusableFile, text));
     }
     Ok(SecretSlice::from(line.to_vec()))
 }
 
 impl Security {
-    /// Reads the files, and starts the task that reads them again. Call this within a tokio runtime.
+    /// Reads the files, and starts the task that reads them again. Call this within a tokio
+    /// runtime.
     ///
     /// If a file cannot be used, each connection fails with the reason until the file is correct.
     pub fn new(options: SecurityOptions) -> Self {
@@ -256,27 +311,45 @@ impl Security {
 
     /// Returns `None` if connections use neither TLS nor SASL.
     pub(super) fn credentials(&self) -> Result<Option<Arc<Credentials>>, LoginError> {
-        let Some(shared) = &self.0 else { return Ok(None) };
+        let Some(shared) = &self.0 else {
+            return Ok(None);
+        };
         let state = shared.state();
         match (&state.credentials, &state.file_error) {
             (Some(credentials), _) => Ok(Some(Arc::clone(credentials))),
             (None, Some(error)) => Err(error.clone()),
-            (None, None) => Err(LoginError::new(LoginFailure::UnusableFile, "the files have not been read yet")),
+            (None, None) => Err(LoginError::new(
+                LoginFailure::UnusableFile,
+                "the files have not been read yet",
+            )),
         }
     }
 
-    /// Returns the token for OAUTHBEARER, or `None` for other mechanisms. Waits for the first token.
+    /// Returns the token for OAUTHBEARER, or `None` for other mechanisms. Waits for the first
+    /// token.
     pub(super) async fn token(&self) -> Result<Option<SecretString>, LoginError> {
-        let Some(shared) = self.0.as_ref().filter(|shared| shared.options.uses_token()) else { return Ok(None) };
+        let Some(shared) = self.0.as_ref().filter(|shared| shared.options.uses_token()) else {
+            return Ok(None);
+        };
         if shared.options.token().is_none() {
             let credentials = self.credentials()?;
-            let password = credentials.as_ref().and_then(|credentials| credentials.password.as_ref());
-            let token = password.map(|token| String::from_utf8_lossy(token.expose_secret()).into_owned());
+            let password = credentials
+                .as_ref()
+                .and_then(|credentials| credentials.password.as_ref());
+            let token =
+                password.map(|token| String::from_utf8_lossy(token.expose_secret()).into_owned());
             return Ok(token.map(SecretString::from));
         }
         let mut tokens = shared.token.subscribe();
-        let state = tokens.wait_for(|state| state.token.is_some() || state.error.is_some()).await;
-        let expired = || LoginError::new(LoginFailure::NoToken, "the token has expired, and there is no new one");
+        let state = tokens
+            .wait_for(|state| state.token.is_some() || state.error.is_some())
+            .await;
+        let expired = || {
+            LoginError::new(
+                LoginFailure::NoToken,
+                "the token has expired, and there is no new one",
+            )
+        };
         let state = state.map_err(|_closed| expired())?;
         match &state.token {
             Some(token) if clock::now() < token.expires_at => Ok(Some(token.value.clone())),
@@ -286,16 +359,19 @@ impl Security {
 
     /// Returns whether the listener may require SASL, although the settings do not mention it.
     pub(super) fn may_lack_sasl(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_some_and(|shared| shared.options.sasl.is_none() && !shared.has_served.load(Ordering::Relaxed))
+        self.0.as_ref().is_some_and(|shared| {
+            shared.options.sasl.is_none() && !shared.has_served.load(Ordering::Relaxed)
+        })
     }
 
     pub(super) fn record_service(&self) {
         if let Some(shared) = &self.0
             && !shared.has_served.swap(true, Ordering::Relaxed)
         {
-            shared.state().failed_logins.retain(|_, failed| failed.error.failure != LoginFailure::SaslRequired);
+            shared
+                .state()
+                .failed_logins
+                .retain(|_, failed| failed.error.failure != LoginFailure::SaslRequired);
         }
     }
 
@@ -303,13 +379,14 @@ impl Security {
     pub(super) fn missing_sasl(&self) -> Option<LoginError> {
         self.options()?;
         let text = format!(
-            "the listener requires a login with SASL: set {SECTION}.protocol to the listener's, such as \"SASL_SSL\", and \
-             the sasl settings"
+            "the listener requires a login with SASL: set {SECTION}.protocol to the listener's, \
+             such as \"SASL_SSL\", and the sasl settings"
         );
         Some(LoginError::new(LoginFailure::SaslRequired, text))
     }
 
-    /// Returns the last error if a login at this broker has failed too recently for another attempt.
+    /// Returns the last error if a login at this broker has failed too recently for another
+    /// attempt.
     pub(super) fn check_retry(&self, peer: &Endpoint) -> Result<(), LoginError> {
         let Some(shared) = &self.0 else { return Ok(()) };
         match shared.state().failed_logins.get(peer) {
@@ -322,7 +399,11 @@ impl Security {
         let Some(shared) = &self.0 else { return };
         let mut state = shared.state();
         // Without a login, a connection opens, but the listener closes it at the first request.
-        if state.failed_logins.get(peer).is_some_and(|failed| failed.error.failure != LoginFailure::SaslRequired) {
+        if state
+            .failed_logins
+            .get(peer)
+            .is_some_and(|failed| failed.error.failure != LoginFailure::SaslRequired)
+        {
             state.failed_logins.remove(peer);
             tracing::info!(%peer, "logged in again");
         }
@@ -333,7 +414,8 @@ impl Security {
         let mut state = shared.state();
         let previous = state.failed_logins.get(peer);
         let retry_after = match previous {
-            // Several connections to the same broker fail at the same time. They count as one attempt.
+            // Several connections to the same broker fail at the same time. They count as one
+            // attempt.
             Some(previous) if previous.at.elapsed() < previous.retry_after => return,
             Some(previous) => previous.retry_after.saturating_mul(2).min(RETRY_AFTER_MAX),
             None => RETRY_AFTER,
@@ -341,7 +423,11 @@ impl Security {
         if previous.is_none_or(|previous| previous.error != *error) {
             tracing::warn!(%peer, "cannot log in: {}", (shared.reword)(&error.text));
         }
-        let failed = FailedLogin { error: error.clone(), at: clock::now(), retry_after };
+        let failed = FailedLogin {
+            error: error.clone(),
+            at: clock::now(),
+            retry_after,
+        };
         state.failed_logins.insert(peer.clone(), failed);
         drop(state);
         shared.check_files_now.notify_one();
@@ -350,43 +436,81 @@ impl Security {
 
     pub(super) fn record_certificate(&self, peer: &Endpoint, expiry: CertificateExpiry) {
         if let Some(shared) = &self.0 {
-            shared.state().certificate_expiry.insert(peer.clone(), expiry);
+            shared
+                .state()
+                .certificate_expiry
+                .insert(peer.clone(), expiry);
         }
     }
 
     /// Returns the problems with logins and with the files, as full sentences for `tanist status`.
     pub fn problems(&self) -> Vec<String> {
-        let Some(shared) = &self.0 else { return Vec::new() };
+        let Some(shared) = &self.0 else {
+            return Vec::new();
+        };
         let state = shared.state();
         let mut problems = Vec::new();
         if let Some(error) = &state.file_error {
-            let effect = if state.credentials.is_some() { " Until then, the previous files stay in use." } else { "" };
+            let effect = if state.credentials.is_some() {
+                " Until then, the previous files stay in use."
+            } else {
+                ""
+            };
             problems.push(format!("Cannot log in to the brokers: {error}.{effect}"));
         }
         let tokens = shared.token.borrow();
         if let Some(error) = &tokens.error {
-            let is_valid = tokens.token.as_ref().is_some_and(|token| clock::now() < token.expires_at);
-            let effect = if is_valid { " The last token stays in use until it expires." } else { "" };
-            problems.push(format!("Cannot get a token for the brokers: {error}.{effect}"));
+            let is_valid = tokens
+                .token
+                .as_ref()
+                .is_some_and(|token| clock::now() < token.expires_at);
+            let effect = if is_valid {
+                " The last token stays in use until it expires."
+            } else {
+                ""
+            };
+            problems.push(format!(
+                "Cannot get a token for the brokers: {error}.{effect}"
+            ));
         }
         let mut peers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (peer, failed) in &state.failed_logins {
-            let is_listed = matches!(failed.error.failure, LoginFailure::UnusableFile | LoginFailure::NoToken);
+            let is_listed = matches!(
+                failed.error.failure,
+                LoginFailure::UnusableFile | LoginFailure::NoToken
+            );
             if !is_listed && failed.at.elapsed() < FAILURE_REPORTED_FOR {
-                peers.entry(&failed.error.text).or_default().push(peer.to_string());
+                peers
+                    .entry(&failed.error.text)
+                    .or_default()
+                    .push(peer.to_string());
             }
         }
-        problems.extend(
-            peers
-                .into_iter()
-                .map(|(text, peers)| format!("Cannot log in to the brokers at {}: {text}.", peers.join(", "))),
-        );
-        problems.iter().map(|problem| (shared.reword)(problem)).collect()
+        problems.extend(peers.into_iter().map(|(text, peers)| {
+            format!(
+                "Cannot log in to the brokers at {}: {text}.",
+                peers.join(", ")
+            )
+        }));
+        problems
+            .iter()
+            .map(|problem| (shared.reword)(problem))
+            .collect()
     }
 
     /// Returns the brokers that have shown a certificate.
     pub fn certified_peers(&self) -> Vec<Endpoint> {
-        self.0.iter().flat_map(|shared| shared.state().certificate_expiry.keys().cloned().collect::<Vec<_>>()).collect()
+        self.0
+            .iter()
+            .flat_map(|shared| {
+                shared
+                    .state()
+                    .certificate_expiry
+                    .keys()
+                    .cloned()
+                    .collect::<Vec<_>>()
+            })
+            .collect()
     }
 
     /// Forgets the certificate of a broker until the next connection.
@@ -396,25 +520,46 @@ impl Security {
         }
     }
 
-    /// Returns when each certificate expires that is in use: those of this node and those of the listeners.
+    /// Returns when each certificate expires that is in use: those of this node and those of the
+    /// listeners.
     pub fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
-        let Some(shared) = &self.0 else { return Vec::new() };
+        let Some(shared) = &self.0 else {
+            return Vec::new();
+        };
         let state = shared.state();
-        let files = state.credentials.iter().flat_map(|credentials| &credentials.certificate_expiry);
-        files.chain(state.certificate_expiry.values()).cloned().collect()
+        let files = state
+            .credentials
+            .iter()
+            .flat_map(|credentials| &credentials.certificate_expiry);
+        files
+            .chain(state.certificate_expiry.values())
+            .cloned()
+            .collect()
     }
 }
 
 impl Shared {
     async fn fetch_token(&self) -> Result<Token, FetchError> {
         let credentials = self.state().credentials.clone();
-        let secret = credentials.as_ref().and_then(|credentials| credentials.password.as_ref());
+        let secret = credentials
+            .as_ref()
+            .and_then(|credentials| credentials.password.as_ref());
         match (self.options.token(), secret) {
-            (Some((sasl, options)), Some(secret)) => token::fetch(sasl, options, secret.expose_secret()).await,
+            (Some((sasl, options)), Some(secret)) => {
+                token::fetch(sasl, options, secret.expose_secret()).await
+            }
             _ => {
                 let error = self.state().file_error.clone();
-                let unread = || LoginError::new(LoginFailure::UnusableFile, "the secret has not been read yet");
-                Err(FetchError { error: error.unwrap_or_else(unread), retry_after: None })
+                let unread = || {
+                    LoginError::new(
+                        LoginFailure::UnusableFile,
+                        "the secret has not been read yet",
+                    )
+                };
+                Err(FetchError {
+                    error: error.unwrap_or_else(unread),
+                    retry_after: None,
+                })
             }
         }
     }
@@ -456,8 +601,11 @@ async fn keep_files_current(shared: Weak<Shared>, check_files_now: Arc<Notify>) 
         tokio::time::sleep(FILE_CHECK_INTERVAL_MIN).await;
         // Both results mean the same.
         let _ = tokio::time::timeout(FILE_CHECK_INTERVAL, check_files_now.notified()).await;
-        let Some(shared) = shared.upgrade() else { return };
-        let read = tokio::task::spawn_blocking(move || shared.use_files(&read_files(&shared.options)));
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        let read =
+            tokio::task::spawn_blocking(move || shared.use_files(&read_files(&shared.options)));
         // It fails only if the runtime is shutting down.
         let _ = read.await;
     }
@@ -467,16 +615,27 @@ async fn keep_files_current(shared: Weak<Shared>, check_files_now: Arc<Notify>) 
 async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) {
     let mut retry_after = FETCH_RETRY_AFTER;
     loop {
-        let Some(shared) = shared.upgrade() else { return };
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
         let delay = match shared.fetch_token().await {
             Ok(token) => {
                 retry_after = FETCH_RETRY_AFTER;
                 let delay = token.refresh_after;
-                shared.token.send_replace(TokenState { token: Some(token), error: None });
-                shared.state().failed_logins.retain(|_, failed| failed.error.failure != LoginFailure::NoToken);
+                shared.token.send_replace(TokenState {
+                    token: Some(token),
+                    error: None,
+                });
+                shared
+                    .state()
+                    .failed_logins
+                    .retain(|_, failed| failed.error.failure != LoginFailure::NoToken);
                 delay
             }
-            Err(FetchError { error, retry_after: long_pause }) => {
+            Err(FetchError {
+                error,
+                retry_after: long_pause,
+            }) => {
                 let is_new = shared.token.borrow().error.as_ref() != Some(&error);
                 if is_new {
                     tracing::warn!("{}", (shared.reword)(&error.text));

@@ -1,4 +1,5 @@
-//! Tests logins with fake brokers: certificates that must be refused or accepted, limited sessions, and changed files.
+//! Tests logins with fake brokers: certificates that must be refused or accepted, limited sessions,
+//! and changed files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd,
+};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -18,8 +21,8 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use super::fake_broker::{FakeBroker, Peer, all_versions};
 use super::{
-    Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
-    TlsOptions, WireError,
+    Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security,
+    SecurityOptions, TlsOptions, WireError,
 };
 use crate::adapters::clock;
 use tanist_model::login::{LoginFailure, SaslMechanism};
@@ -39,7 +42,11 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
-        let authority = Self { folder: tempfile::tempdir().unwrap(), issuer: Issuer::new(params, key), certificate };
+        let authority = Self {
+            folder: tempfile::tempdir().unwrap(),
+            issuer: Issuer::new(params, key),
+            certificate,
+        };
         authority.write("ca.crt", &authority.certificate.pem());
         authority
     }
@@ -53,16 +60,28 @@ impl Authority {
         self.path(name)
     }
 
-    fn issue(&self, hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> (Certificate, KeyPair) {
-        let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
-        params.distinguished_name.push(DnType::CommonName, "localhost");
+    fn issue(
+        &self,
+        hosts: &[&str],
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> (Certificate, KeyPair) {
+        let mut params =
+            CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>())
+                .unwrap();
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "localhost");
         change(&mut params);
         let key = KeyPair::generate().unwrap();
         (params.signed_by(&key, &self.issuer).unwrap(), key)
     }
 
     fn tls(&self) -> TlsOptions {
-        TlsOptions { ca: Some(self.path("ca.crt")), certificate: None, host_name_check: HostNameCheck::On }
+        TlsOptions {
+            ca: Some(self.path("ca.crt")),
+            certificate: None,
+            host_name_check: HostNameCheck::On,
+        }
     }
 }
 
@@ -73,19 +92,24 @@ async fn tls_listener(
     clients: Option<&Authority>,
 ) -> Endpoint {
     let provider = Arc::new(ring::default_provider());
-    let config =
-        ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().unwrap();
+    let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .unwrap();
     let config = match clients {
         None => config.with_no_client_auth(),
         Some(authority) => {
             let mut roots = RootCertStore::empty();
             roots.add(authority.certificate.der().clone()).unwrap();
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                .build()
+                .unwrap();
             config.with_client_cert_verifier(verifier)
         }
     };
     let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
-    let config = config.with_single_cert(vec![certificate.der().clone()], key).unwrap();
+    let config = config
+        .with_single_cert(vec![certificate.der().clone()], key)
+        .unwrap();
     let (acceptor, target) = (TlsAcceptor::from(Arc::new(config)), broker.endpoint.port);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -93,7 +117,9 @@ async fn tls_listener(
         while let Ok((stream, _)) = listener.accept().await {
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
-                let Ok(mut client) = acceptor.accept(stream).await else { return };
+                let Ok(mut client) = acceptor.accept(stream).await else {
+                    return;
+                };
                 let mut server = TcpStream::connect(("127.0.0.1", target)).await.unwrap();
                 let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
             });
@@ -115,7 +141,11 @@ fn security(tls: Option<TlsOptions>, sasl: Option<SaslOptions>) -> Security {
 }
 
 async fn open(peer: &Endpoint, security: &Security) -> Result<Connection, WireError> {
-    let options = Options { security: security.clone(), connect_within: PATIENCE, ..Options::new(Rights::ReadOnly) };
+    let options = Options {
+        security: security.clone(),
+        connect_within: PATIENCE,
+        ..Options::new(Rights::ReadOnly)
+    };
     Connection::open(peer, &options).await
 }
 
@@ -130,13 +160,22 @@ async fn login_error(peer: &Endpoint, security: &Security) -> (LoginFailure, Str
 #[tokio::test]
 async fn valid_certificate_is_accepted_and_its_expiry_reported() {
     let (authority, broker) = (Authority::new(), plain_broker().await);
-    let certificate = authority.issue(&["localhost"], |params| params.not_after = date_time_ymd(2100, 1, 1));
+    let certificate = authority.issue(&["localhost"], |params| {
+        params.not_after = date_time_ymd(2100, 1, 1)
+    });
     let peer = tls_listener(&broker, &certificate, None).await;
     let security = security(Some(authority.tls()), None);
     open(&peer, &security).await.unwrap();
     let expiry = security.certificate_expiry();
-    assert!(expiry.iter().any(|expiry| expiry.certificate == peer.to_string() && expiry.wall_ms == 4_102_444_800_000));
-    assert!(expiry.iter().any(|expiry| expiry.certificate.ends_with("ca.crt")), "{expiry:?}");
+    assert!(expiry.iter().any(
+        |expiry| expiry.certificate == peer.to_string() && expiry.wall_ms == 4_102_444_800_000
+    ));
+    assert!(
+        expiry
+            .iter()
+            .any(|expiry| expiry.certificate.ends_with("ca.crt")),
+        "{expiry:?}"
+    );
     assert_eq!(security.problems(), Vec::<String>::new());
 }
 
@@ -144,19 +183,35 @@ async fn valid_certificate_is_accepted_and_its_expiry_reported() {
 async fn refused_certificates_are_explained() {
     let (authority, other, broker) = (Authority::new(), Authority::new(), plain_broker().await);
     let cases = [
-        (other.issue(&["localhost"], |_| {}), LoginFailure::UnknownAuthority, "kafka.brokers_security.tls.ca"),
         (
-            authority.issue(&["localhost"], |params| params.not_after = date_time_ymd(2020, 1, 1)),
+            other.issue(&["localhost"], |_| {}),
+            LoginFailure::UnknownAuthority,
+            "kafka.brokers_security.tls.ca",
+        ),
+        (
+            authority.issue(&["localhost"], |params| {
+                params.not_after = date_time_ymd(2020, 1, 1)
+            }),
             LoginFailure::CertificateExpired,
             "expired on 2020-01-01",
         ),
         (
-            authority.issue(&["localhost"], |params| params.not_before = date_time_ymd(2100, 1, 1)),
+            authority.issue(&["localhost"], |params| {
+                params.not_before = date_time_ymd(2100, 1, 1)
+            }),
             LoginFailure::CertificateExpired,
             "clock",
         ),
-        (authority.issue(&["kafka-1"], |_| {}), LoginFailure::WrongHostName, "subjectAltName=DNS:localhost"),
-        (authority.issue(&[], |_| {}), LoginFailure::WrongHostName, "only in the subject"),
+        (
+            authority.issue(&["kafka-1"], |_| {}),
+            LoginFailure::WrongHostName,
+            "subjectAltName=DNS:localhost",
+        ),
+        (
+            authority.issue(&[], |_| {}),
+            LoginFailure::WrongHostName,
+            "only in the subject",
+        ),
     ];
     for (certificate, failure, words) in cases {
         let peer = tls_listener(&broker, &certificate, None).await;
@@ -166,7 +221,10 @@ async fn refused_certificates_are_explained() {
         assert_eq!(found, failure, "{text}");
         assert!(text.contains(words), "{words}: {text}");
         let problems = security.problems();
-        assert!(problems.len() == 1 && problems[0].contains(&text) && problems[0].contains("brokers"), "{problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].contains(&text) && problems[0].contains("brokers"),
+            "{problems:?}"
+        );
     }
 }
 
@@ -175,12 +233,26 @@ async fn certificates_that_java_accepts_are_accepted() {
     let (authority, broker) = (Authority::new(), plain_broker().await);
     let wrong_host = authority.issue(&["kafka-1"], |_| {});
     let peer = tls_listener(&broker, &wrong_host, None).await;
-    let unchecked = TlsOptions { host_name_check: HostNameCheck::Off, ..authority.tls() };
-    open(&peer, &security(Some(unchecked.clone()), None)).await.unwrap();
+    let unchecked = TlsOptions {
+        host_name_check: HostNameCheck::Off,
+        ..authority.tls()
+    };
+    open(&peer, &security(Some(unchecked.clone()), None))
+        .await
+        .unwrap();
     // Without the check of the host name, the authority still counts.
     let other = Authority::new();
-    let foreign = security(Some(TlsOptions { ca: Some(other.path("ca.crt")), ..unchecked }), None);
-    assert_eq!(login_error(&peer, &foreign).await.0, LoginFailure::UnknownAuthority);
+    let foreign = security(
+        Some(TlsOptions {
+            ca: Some(other.path("ca.crt")),
+            ..unchecked
+        }),
+        None,
+    );
+    assert_eq!(
+        login_error(&peer, &foreign).await.0,
+        LoginFailure::UnknownAuthority
+    );
 
     // A self-signed certificate that is marked as an authority, in the trust file itself.
     let key = KeyPair::generate().unwrap();
@@ -189,21 +261,46 @@ async fn certificates_that_java_accepts_are_accepted() {
     let own = (params.self_signed(&key).unwrap(), key);
     let peer = tls_listener(&broker, &own, None).await;
     let (failure, text) = login_error(&peer, &security(Some(authority.tls()), None)).await;
-    assert!(failure == LoginFailure::UnknownAuthority && text.contains("If the listener's certificate is self-signed"));
-    let trusted = TlsOptions { ca: Some(authority.write("own.crt", &own.0.pem())), ..authority.tls() };
+    assert!(
+        failure == LoginFailure::UnknownAuthority
+            && text.contains("If the listener's certificate is self-signed")
+    );
+    let trusted = TlsOptions {
+        ca: Some(authority.write("own.crt", &own.0.pem())),
+        ..authority.tls()
+    };
     open(&peer, &security(Some(trusted), None)).await.unwrap();
 }
 
 #[tokio::test]
 async fn missing_client_certificate_is_reported() {
     let (authority, broker) = (Authority::new(), plain_broker().await);
-    let peer = tls_listener(&broker, &authority.issue(&["localhost"], |_| {}), Some(&authority)).await;
+    let peer = tls_listener(
+        &broker,
+        &authority.issue(&["localhost"], |_| {}),
+        Some(&authority),
+    )
+    .await;
     let (failure, text) = login_error(&peer, &security(Some(authority.tls()), None)).await;
     assert_eq!(failure, LoginFailure::ClientCertificateRefused, "{text}");
     assert!(text.contains("tls.cert"), "{text}");
     let (certificate, key) = authority.issue(&[], |_| {});
-    let files = (authority.write("own.crt", &certificate.pem()), authority.write("own.key", &key.serialize_pem()));
-    open(&peer, &security(Some(TlsOptions { certificate: Some(files), ..authority.tls() }), None)).await.unwrap();
+    let files = (
+        authority.write("own.crt", &certificate.pem()),
+        authority.write("own.key", &key.serialize_pem()),
+    );
+    open(
+        &peer,
+        &security(
+            Some(TlsOptions {
+                certificate: Some(files),
+                ..authority.tls()
+            }),
+            None,
+        ),
+    )
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -211,13 +308,18 @@ async fn unusable_files_are_named() {
     let authority = Authority::new();
     let (certificate, key) = authority.issue(&[], |_| {});
     let good = authority.write("good.crt", &certificate.pem());
-    let encrypted = authority
-        .write("encrypted.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMA==\n-----END ENCRYPTED PRIVATE KEY-----\n");
+    let encrypted = authority.write(
+        "encrypted.key",
+        "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMA==\n-----END ENCRYPTED PRIVATE KEY-----\n",
+    );
     let other_key = authority.write("other.key", &KeyPair::generate().unwrap().serialize_pem());
     authority.write("own.key", &key.serialize_pem());
     let missing = Path::new("/nowhere/kafka.crt").to_owned();
     let cases = [
-        ((missing.clone(), other_key.clone()), "cannot read /nowhere/kafka.crt"),
+        (
+            (missing.clone(), other_key.clone()),
+            "cannot read /nowhere/kafka.crt",
+        ),
         ((good.clone(), encrypted), "openssl pkey"),
         ((good.clone(), other_key), "do not belong together"),
         ((good.clone(), good.clone()), "contains no private key"),
@@ -225,15 +327,25 @@ async fn unusable_files_are_named() {
     ];
     let nobody = Endpoint::new("localhost", 1);
     for (files, words) in cases {
-        let security = security(Some(TlsOptions { certificate: Some(files), ..authority.tls() }), None);
+        let security = security(
+            Some(TlsOptions {
+                certificate: Some(files),
+                ..authority.tls()
+            }),
+            None,
+        );
         let (failure, text) = login_error(&nobody, &security).await;
         assert_eq!(failure, LoginFailure::UnusableFile);
-        assert!(text.contains(words) && text.contains("kafka.brokers_security.tls."), "{words}: {text}");
+        assert!(
+            text.contains(words) && text.contains("kafka.brokers_security.tls."),
+            "{words}: {text}"
+        );
         assert_eq!(security.problems().len(), 1, "{:?}", security.problems());
     }
 }
 
-/// Answers a login with PLAIN. Returns whether the password was right, or `None` if the client has gone.
+/// Answers a login with PLAIN. Returns whether the password was right, or `None` if the client has
+/// gone.
 async fn serve_plain_login(peer: &mut Peer, password: &str, session_ms: i64) -> Option<bool> {
     let handshake = peer.request().await?;
     assert_eq!(handshake.key, Api::SaslHandshake.key());
@@ -249,8 +361,14 @@ async fn serve_plain_authentication(
     // No error, and the mechanism PLAIN.
     peer.answer(correlation, b"\0\0\0\0\0\x01\0\x05PLAIN").await;
     let authenticate = peer.request().await?;
-    assert_eq!(authenticate.key, Api::SaslAuthenticate.key(), "no other request may follow a handshake");
-    let accepted = authenticate.bytes.ends_with(format!("\0tanist\0{password}\0").as_bytes());
+    assert_eq!(
+        authenticate.key,
+        Api::SaslAuthenticate.key(),
+        "no other request may follow a handshake"
+    );
+    let accepted = authenticate
+        .bytes
+        .ends_with(format!("\0tanist\0{password}\0").as_bytes());
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_i16(if accepted { 0 } else { 58 });
@@ -279,11 +397,15 @@ async fn connection_logs_in_again_before_its_session_ends() {
     let broker = FakeBroker::start(move |mut peer| {
         let count = Arc::clone(&count);
         async move {
-            assert_eq!(serve_plain_login(&mut peer, "right", 1_300).await, Some(true));
+            assert_eq!(
+                serve_plain_login(&mut peer, "right", 1_300).await,
+                Some(true)
+            );
             while let Some(request) = peer.request().await {
                 if request.key == Api::SaslHandshake.key() {
                     count.fetch_add(1, Ordering::Relaxed);
-                    serve_plain_authentication(&mut peer, request.correlation, "right", 1_300).await;
+                    serve_plain_authentication(&mut peer, request.correlation, "right", 1_300)
+                        .await;
                 } else {
                     peer.answer(request.correlation, &all_versions()).await;
                 }
@@ -293,12 +415,21 @@ async fn connection_logs_in_again_before_its_session_ends() {
     .await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("password"), "right\n").unwrap();
-    let connection = open(&broker.endpoint, &security(None, Some(plain_login(folder.path())))).await.unwrap();
+    let connection = open(
+        &broker.endpoint,
+        &security(None, Some(plain_login(folder.path()))),
+    )
+    .await
+    .unwrap();
     let deadline = clock::now() + PATIENCE;
     while logins.load(Ordering::Relaxed) < 3 {
         let (first, second) = tokio::join!(connection.ping(PATIENCE), connection.ping(PATIENCE));
         assert!(first.is_ok() && second.is_ok(), "{first:?} {second:?}");
-        assert!(clock::now() < deadline, "only {} logins", logins.load(Ordering::Relaxed));
+        assert!(
+            clock::now() < deadline,
+            "only {} logins",
+            logins.load(Ordering::Relaxed)
+        );
     }
     assert_eq!(connection.closed_already(), None);
 }
@@ -325,9 +456,15 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
     for _ in 0..10 {
         let (failure, text) = login_error(&broker.endpoint, &security).await;
         assert_eq!(failure, LoginFailure::CredentialsRefused);
-        assert!(text.contains("kafka.brokers_security.sasl.user") && !text.contains("old secret"), "{text}");
+        assert!(
+            text.contains("kafka.brokers_security.sasl.user") && !text.contains("old secret"),
+            "{text}"
+        );
     }
-    assert!(attempts.load(Ordering::Relaxed) <= 2, "{attempts:?} attempts could lock the account");
+    assert!(
+        attempts.load(Ordering::Relaxed) <= 2,
+        "{attempts:?} attempts could lock the account"
+    );
     std::fs::write(&file, "new").unwrap();
     let deadline = clock::now() + PATIENCE;
     while let Err(error) = open(&broker.endpoint, &security).await {
@@ -349,7 +486,12 @@ async fn refused_renewal_is_not_reported_as_closed_connection() {
     std::fs::write(folder.path().join("password"), "right").unwrap();
     let security = security(None, Some(plain_login(folder.path())));
     let connection = open(&broker.endpoint, &security).await.unwrap();
-    let end = tokio::time::timeout(PATIENCE, connection.closed()).await.unwrap();
-    assert_eq!(end.reason, CloseReason::LoginFailed(LoginFailure::CredentialsRefused));
+    let end = tokio::time::timeout(PATIENCE, connection.closed())
+        .await
+        .unwrap();
+    assert_eq!(
+        end.reason,
+        CloseReason::LoginFailed(LoginFailure::CredentialsRefused)
+    );
     assert_eq!(security.problems().len(), 1);
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::fake_broker::{FakeBroker, Peer, all_versions, frame};
 use super::{
-    Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent, TopicFilter, WireError,
+    Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent,
+    TopicFilter, WireError,
 };
 use strum::IntoEnumIterator as _;
 use tokio::io::AsyncWriteExt;
@@ -16,7 +17,9 @@ const LONG: Duration = Duration::from_secs(10);
 const NO_DIRS: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 1, 0];
 
 async fn open(broker: &FakeBroker) -> Connection {
-    Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly)).await.unwrap()
+    Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap()
 }
 
 /// Starts a fake broker that negotiates versions and then runs `then`.
@@ -56,7 +59,11 @@ async fn two_answers_in_one_packet_reach_their_callers() {
         let first = peer.request().await.unwrap();
         let second = peer.request().await.unwrap();
         let throttled = [0, 0, 0, 0, 7, 0, 0, 1, 0];
-        let both = [frame(first.correlation, &NO_DIRS), frame(second.correlation, &throttled)].concat();
+        let both = [
+            frame(first.correlation, &NO_DIRS),
+            frame(second.correlation, &throttled),
+        ]
+        .concat();
         peer.stream.write_all(&both).await.unwrap();
         peer.hang().await;
     })
@@ -64,7 +71,10 @@ async fn two_answers_in_one_packet_reach_their_callers() {
     let connection = open(&broker).await;
     let (first, second) = tokio::join!(connection.log_dirs(LONG), connection.log_dirs(LONG));
     assert_eq!(first.unwrap().throttled_for, None);
-    assert_eq!(second.unwrap().throttled_for, Some(Duration::from_millis(7)));
+    assert_eq!(
+        second.unwrap().throttled_for,
+        Some(Duration::from_millis(7))
+    );
 }
 
 #[tokio::test]
@@ -77,9 +87,21 @@ async fn answer_to_another_request_closes_the_connection() {
     .await;
     let connection = open(&broker).await;
     let error = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(error, WireError::Malformed { api: Api::DescribeLogDirs, .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            WireError::Malformed {
+                api: Api::DescribeLogDirs,
+                ..
+            }
+        ),
+        "{error}"
+    );
     assert_eq!(error.sent(), Sent::Maybe);
-    assert!(matches!(connection.closed().await.reason, CloseReason::Violation(_)));
+    assert!(matches!(
+        connection.closed().await.reason,
+        CloseReason::Violation(_)
+    ));
 }
 
 #[tokio::test]
@@ -89,7 +111,10 @@ async fn unexpected_answer_closes_the_connection() {
         peer.hang().await;
     })
     .await;
-    assert!(matches!(open(&broker).await.closed().await.reason, CloseReason::Violation(_)));
+    assert!(matches!(
+        open(&broker).await.closed().await.reason,
+        CloseReason::Violation(_)
+    ));
 }
 
 #[tokio::test]
@@ -103,7 +128,10 @@ async fn too_long_answer_closes_the_connection() {
         .await;
         let connection = open(&broker).await;
         let error = connection.log_dirs(LONG).await.unwrap_err();
-        assert!(matches!(error, WireError::Malformed { .. }), "{length}: {error}");
+        assert!(
+            matches!(error, WireError::Malformed { .. }),
+            "{length}: {error}"
+        );
     }
 }
 
@@ -118,16 +146,32 @@ async fn reset_during_an_answer_is_reported_at_once() {
     .await;
     let connection = open(&broker).await;
     let error = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(error, WireError::Closed { sent: Sent::Maybe, reason: CloseReason::Reset, .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            WireError::Closed {
+                sent: Sent::Maybe,
+                reason: CloseReason::Reset,
+                ..
+            }
+        ),
+        "{error}"
+    );
     assert_eq!(connection.closed().await.reason, CloseReason::Reset);
     let after = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(after, WireError::Closed { sent: Sent::No, .. }), "{after}");
+    assert!(
+        matches!(after, WireError::Closed { sent: Sent::No, .. }),
+        "{after}"
+    );
 }
 
 #[tokio::test]
 async fn closed_connection_reports_whether_it_ended_or_was_reset() {
     let fin = negotiated(|peer| async move { drop(peer) }).await;
-    assert_eq!(open(&fin).await.closed().await.reason, CloseReason::Finished);
+    assert_eq!(
+        open(&fin).await.closed().await.reason,
+        CloseReason::Finished
+    );
     let rst = negotiated(|peer| async move { peer.reset() }).await;
     assert_eq!(open(&rst).await.closed().await.reason, CloseReason::Reset);
 }
@@ -144,7 +188,10 @@ async fn late_answer_is_not_taken_for_that_of_the_next_request() {
     .await;
     let connection = open(&broker).await;
     let error = connection.log_dirs(SHORT).await.unwrap_err();
-    assert!(matches!(error, WireError::Unanswered { within: SHORT, .. }), "{error}");
+    assert!(
+        matches!(error, WireError::Unanswered { within: SHORT, .. }),
+        "{error}"
+    );
     assert_eq!(connection.log_dirs(LONG).await.unwrap().body, vec![]);
 }
 
@@ -162,7 +209,16 @@ async fn request_behind_a_blocked_one_is_not_sent() {
     let first = connection.commits(&large, SHORT).await.unwrap_err();
     assert!(matches!(first, WireError::Unanswered { .. }), "{first}");
     let second = connection.log_dirs(SHORT).await.unwrap_err();
-    assert!(matches!(second, WireError::Unreachable { why: Obstacle::NeverItsTurn, .. }), "{second}");
+    assert!(
+        matches!(
+            second,
+            WireError::Unreachable {
+                why: Obstacle::NeverItsTurn,
+                ..
+            }
+        ),
+        "{second}"
+    );
     assert_eq!(second.sent(), Sent::No);
 }
 
@@ -173,20 +229,33 @@ async fn closed_port_is_reported_as_refused() {
     drop(broker);
     let closed = async {
         // The port closes when the task of the fake broker has ended.
-        while tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await.is_ok() {
+        while tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port))
+            .await
+            .is_ok()
+        {
             tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(LONG, closed).await.unwrap();
-    let error = Connection::open(&endpoint, &Options::new(Rights::ReadOnly)).await.unwrap_err();
-    assert_eq!(error, WireError::Unreachable { peer: endpoint, why: Obstacle::Refused });
+    let error = Connection::open(&endpoint, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error,
+        WireError::Unreachable {
+            peer: endpoint,
+            why: Obstacle::Refused
+        }
+    );
     assert_eq!(error.sent(), Sent::No);
 }
 
 #[tokio::test]
 async fn unknown_host_name_is_unreachable() {
     let nowhere = Endpoint::new("broker.invalid", 9092);
-    let error = Connection::open(&nowhere, &Options::new(Rights::ReadOnly)).await.unwrap_err();
+    let error = Connection::open(&nowhere, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap_err();
     assert!(matches!(error, WireError::Unreachable { .. }), "{error}");
 }
 
@@ -196,16 +265,35 @@ async fn connection_closed_before_first_answer_is_reported_as_limit() {
         peer.request().await;
     })
     .await;
-    let error = Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly)).await.unwrap_err();
-    assert!(matches!(error, WireError::ConnectionCapped { .. }), "{error}");
+    let error = Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly))
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(error, WireError::ConnectionCapped { .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn opening_times_out_if_the_broker_hangs() {
     let broker = FakeBroker::start(|peer| peer.hang()).await;
-    let options = Options { connect_within: SHORT, ..Options::new(Rights::ReadOnly) };
-    let error = Connection::open(&broker.endpoint, &options).await.unwrap_err();
-    assert!(matches!(error, WireError::Unanswered { api: Api::ApiVersions, .. }), "{error}");
+    let options = Options {
+        connect_within: SHORT,
+        ..Options::new(Rights::ReadOnly)
+    };
+    let error = Connection::open(&broker.endpoint, &options)
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(
+            error,
+            WireError::Unanswered {
+                api: Api::ApiVersions,
+                ..
+            }
+        ),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -217,14 +305,18 @@ async fn api_versions_request_falls_back_to_version_0() {
         let oldest = peer.request().await.unwrap();
         assert_eq!(oldest.version, 0);
         // One request: Metadata, versions 0 to 12.
-        peer.answer(oldest.correlation, &[0, 0, 0, 0, 0, 1, 0, 3, 0, 0, 0, 12]).await;
+        peer.answer(oldest.correlation, &[0, 0, 0, 0, 0, 1, 0, 3, 0, 0, 0, 12])
+            .await;
         peer.hang().await;
     })
     .await;
     let connection = open(&broker).await;
     assert_eq!(connection.features().agreed(Api::Metadata), Some(12));
     let error = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(error, WireError::Unsupported { theirs: None, .. }), "{error}");
+    assert!(
+        matches!(error, WireError::Unsupported { theirs: None, .. }),
+        "{error}"
+    );
     assert_eq!(error.sent(), Sent::No);
 }
 
@@ -233,14 +325,25 @@ async fn request_without_common_version_is_unsupported() {
     let broker = FakeBroker::start(|mut peer| async move {
         let request = peer.request().await.unwrap();
         // Metadata in versions 0 to 11, which Tanist does not support.
-        peer.answer(request.correlation, &[0, 0, 2, 0, 3, 0, 0, 0, 11, 0, 0, 0, 0, 0, 0]).await;
+        peer.answer(
+            request.correlation,
+            &[0, 0, 2, 0, 3, 0, 0, 0, 11, 0, 0, 0, 0, 0, 0],
+        )
+        .await;
         peer.hang().await;
     })
     .await;
-    let error = open(&broker).await.topology(TopicFilter::All, LONG).await.unwrap_err();
+    let error = open(&broker)
+        .await
+        .topology(TopicFilter::All, LONG)
+        .await
+        .unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("{} does not support Metadata in versions 12-12; it supports 0-11", broker.endpoint)
+        format!(
+            "{} does not support Metadata in versions 12-12; it supports 0-11",
+            broker.endpoint
+        )
     );
 }
 
@@ -253,19 +356,47 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
     .await;
     let connection = open(&broker).await;
     let mut refused = vec![
-        connection.elect(super::ElectionKind::Preferred, &[], LONG).await.unwrap_err(),
-        connection.reassign(&[], super::ReplicationFactorChange::Forbidden, LONG).await.unwrap_err(),
+        connection
+            .elect(super::ElectionKind::Preferred, &[], LONG)
+            .await
+            .unwrap_err(),
+        connection
+            .reassign(&[], super::ReplicationFactorChange::Forbidden, LONG)
+            .await
+            .unwrap_err(),
         connection.unregister(1, LONG).await.unwrap_err(),
         connection.create_topics(&[], LONG).await.unwrap_err(),
-        connection.create_partitions("t", 2, &[], LONG).await.unwrap_err(),
-        connection.alter(&super::Configured::Broker(1), &[], LONG).await.unwrap_err(),
+        connection
+            .create_partitions("t", 2, &[], LONG)
+            .await
+            .unwrap_err(),
+        connection
+            .alter(&super::Configured::Broker(1), &[], LONG)
+            .await
+            .unwrap_err(),
     ];
     let body = kafka_protocol::messages::ApiVersionsRequest::default();
-    for api in [Api::Produce, Api::DeleteTopics, Api::AlterUserScramCredentials, Api::BrokerHeartbeat] {
-        refused.push(connection.call(api, &body, super::versions::read, LONG).await.unwrap_err());
+    for api in [
+        Api::Produce,
+        Api::DeleteTopics,
+        Api::AlterUserScramCredentials,
+        Api::BrokerHeartbeat,
+    ] {
+        refused.push(
+            connection
+                .call(api, &body, super::versions::read, LONG)
+                .await
+                .unwrap_err(),
+        );
     }
-    let changing = Api::iter().filter(|api| api.touch() == super::Touch::Changes).count();
-    assert_eq!(refused.len(), changing, "a request that changes Kafka is missing from this test");
+    let changing = Api::iter()
+        .filter(|api| api.touch() == super::Touch::Changes)
+        .count();
+    assert_eq!(
+        refused.len(),
+        changing,
+        "a request that changes Kafka is missing from this test"
+    );
     for error in refused {
         assert!(matches!(error, WireError::ReadOnly { .. }), "{error}");
     }
@@ -277,23 +408,43 @@ async fn missing_permission_is_reported_as_denied() {
     let broker = negotiated(|mut peer| async move {
         for code in [31, 41] {
             let request = peer.request().await.unwrap();
-            peer.answer(request.correlation, &[0, 0, 0, 0, 0, 0, code, 1, 0]).await;
+            peer.answer(request.correlation, &[0, 0, 0, 0, 0, 0, code, 1, 0])
+                .await;
         }
         peer.hang().await;
     })
     .await;
     let connection = open(&broker).await;
     let denied = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(denied, WireError::Denied { code: ResponseError::ClusterAuthorizationFailed, .. }), "{denied}");
+    assert!(
+        matches!(
+            denied,
+            WireError::Denied {
+                code: ResponseError::ClusterAuthorizationFailed,
+                ..
+            }
+        ),
+        "{denied}"
+    );
     let refused = connection.log_dirs(LONG).await.unwrap_err();
-    assert!(matches!(refused, WireError::Refused { code: ResponseError::NotController, .. }), "{refused}");
+    assert!(
+        matches!(
+            refused,
+            WireError::Refused {
+                code: ResponseError::NotController,
+                ..
+            }
+        ),
+        "{refused}"
+    );
 }
 
 #[tokio::test]
 async fn answer_with_extra_bytes_is_refused() {
     let broker = negotiated(|mut peer| async move {
         let request = peer.request().await.unwrap();
-        peer.answer(request.correlation, &[NO_DIRS.as_slice(), &[0]].concat()).await;
+        peer.answer(request.correlation, &[NO_DIRS.as_slice(), &[0]].concat())
+            .await;
         peer.hang().await;
     })
     .await;
@@ -316,7 +467,10 @@ async fn dropped_connection_closes_the_socket() {
     let end = connection.closed();
     drop(connection);
     assert_eq!(end.await.reason, CloseReason::Ours);
-    tokio::time::timeout(LONG, closed.recv()).await.unwrap().unwrap();
+    tokio::time::timeout(LONG, closed.recv())
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! TLS connections to Kafka.
 //!
-//! Three differences from rustls' own checks follow Java, because the brokers' certificates were made for Java clients:
-//! a certificate that is itself in the trust file is accepted, the check of the host name can be switched off, and TLS
-//! 1.2 is allowed.
+//! Three differences from rustls' own checks follow Java, because the brokers' certificates were
+//! made for Java clients: a certificate that is itself in the trust file is accepted, the check of
+//! the host name can be switched off, and TLS 1.2 is allowed.
 
 use std::io;
 use std::path::Path;
@@ -13,16 +13,21 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
 };
 
 use super::SECTION;
-use super::security::{FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions, file_content};
+use super::security::{
+    FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions, file_content,
+};
 use super::{Endpoint, Security};
 use tanist_model::login::{CertificateExpiry, LoginFailure};
 
@@ -38,11 +43,19 @@ pub(super) fn connector(
     let mut certificates = |key: &str, path: &Path| {
         let content = file_content(files, key, path)?;
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
-        let certificates = certificates.ok().filter(|certificates| !certificates.is_empty()).ok_or_else(|| {
-            unusable(format!("{} contains no certificate in PEM format: correct {SECTION}.{key}", path.display()))
-        })?;
+        let certificates = certificates
+            .ok()
+            .filter(|certificates| !certificates.is_empty())
+            .ok_or_else(|| {
+                unusable(format!(
+                    "{} contains no certificate in PEM format: correct {SECTION}.{key}",
+                    path.display()
+                ))
+            })?;
         let name = path.display().to_string();
-        let each = certificates.iter().filter_map(|certificate| certificate_expiry(certificate, &name));
+        let each = certificates
+            .iter()
+            .filter_map(|certificate| certificate_expiry(certificate, &name));
         expiry.extend(each.min_by_key(|expiry| expiry.wall_ms));
         Ok(certificates)
     };
@@ -54,17 +67,38 @@ pub(super) fn connector(
     let (usable, _) = roots.add_parsable_certificates(trusted.iter().cloned());
     if usable == 0 {
         return Err(unusable(match &tls.ca {
-            Some(path) => format!("{} contains no valid certificate: correct {SECTION}.tls.ca", path.display()),
-            None => format!("this machine trusts no authority: set {SECTION}.tls.ca, or install ca-certificates"),
+            Some(path) => format!(
+                "{} contains no valid certificate: correct {SECTION}.tls.ca",
+                path.display()
+            ),
+            None => format!(
+                "this machine trusts no authority: set {SECTION}.tls.ca, or install ca-certificates"
+            ),
         }));
     }
-    let failed = |error: Error| LoginError::new(LoginFailure::TlsFailed, format!("TLS cannot be used: {error}"));
-    // Name the provider. The automatic choice fails if another part of the program links a second one.
+    let failed = |error: Error| {
+        LoginError::new(
+            LoginFailure::TlsFailed,
+            format!("TLS cannot be used: {error}"),
+        )
+    };
+    // Name the provider. The automatic choice fails if another part of the program links a second
+    // one.
     let provider = Arc::new(ring::default_provider());
-    let webpki = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-        .build()
-        .map_err(|error| LoginError::new(LoginFailure::TlsFailed, format!("TLS cannot be used: {error}")))?;
-    let verifier = ListenerVerifier { webpki, trusted, host_name_check: tls.host_name_check };
+    let webpki =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+            .build()
+            .map_err(|error| {
+                LoginError::new(
+                    LoginFailure::TlsFailed,
+                    format!("TLS cannot be used: {error}"),
+                )
+            })?;
+    let verifier = ListenerVerifier {
+        webpki,
+        trusted,
+        host_name_check: tls.host_name_check,
+    };
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(failed)?
@@ -75,11 +109,12 @@ pub(super) fn connector(
         Some((certificate, key)) => {
             let chain = certificates("tls.cert", certificate)?;
             let key_content = file_content(files, "tls.key", key)?;
-            let private_key =
-                PrivateKeyDer::from_pem_slice(key_content).map_err(|_error| unusable(key_problem(key, key_content)))?;
+            let private_key = PrivateKeyDer::from_pem_slice(key_content)
+                .map_err(|_error| unusable(key_problem(key, key_content)))?;
             config.with_client_auth_cert(chain, private_key).map_err(|error| {
                 unusable(format!(
-                    "{} and {} do not belong together ({error}): correct {SECTION}.tls.cert and {SECTION}.tls.key",
+                    "{} and {} do not belong together ({error}): correct {SECTION}.tls.cert and \
+                     {SECTION}.tls.key",
                     certificate.display(),
                     key.display()
                 ))
@@ -93,7 +128,8 @@ fn key_problem(path: &Path, content: &[u8]) -> String {
     let path = path.display();
     if content.windows(9).any(|word| word == b"ENCRYPTED") {
         format!(
-            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key`, and set {SECTION}.tls.key"
+            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key`, and \
+             set {SECTION}.tls.key"
         )
     } else {
         format!("{path} contains no private key in PEM format: correct {SECTION}.tls.key")
@@ -105,14 +141,19 @@ pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
     let content = std::fs::read(path).ok()?;
     let certificates = CertificateDer::pem_slice_iter(&content).filter_map(Result::ok);
     let name = path.display().to_string();
-    certificates.filter_map(|certificate| certificate_expiry(&certificate, &name)).min_by_key(|expiry| expiry.wall_ms)
+    certificates
+        .filter_map(|certificate| certificate_expiry(&certificate, &name))
+        .min_by_key(|expiry| expiry.wall_ms)
 }
 
 /// Returns when a certificate expires. `name` is its file, or the address of its listener.
 fn certificate_expiry(certificate: &CertificateDer<'_>, name: &str) -> Option<CertificateExpiry> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let validity = parsed.validity();
-    let (begin, end) = (validity.not_before.timestamp(), validity.not_after.timestamp());
+    let (begin, end) = (
+        validity.not_before.timestamp(),
+        validity.not_after.timestamp(),
+    );
     Some(CertificateExpiry {
         certificate: name.to_owned(),
         wall_ms: u64::try_from(end).ok()?.checked_mul(1_000)?,
@@ -130,14 +171,20 @@ pub(super) async fn connect(
     stream: TcpStream,
 ) -> io::Result<Result<TlsStream<TcpStream>, LoginError>> {
     let Ok(name) = ServerName::try_from(peer.host.clone()) else {
-        let text = format!("{:?} is not a valid host name: correct advertised.listeners", peer.host);
+        let text = format!(
+            "{:?} is not a valid host name: correct advertised.listeners",
+            peer.host
+        );
         return Ok(Err(LoginError::new(LoginFailure::WrongHostName, text)));
     };
     match connector.connect(name, stream).await {
         Ok(stream) => {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let name = peer.to_string();
-            if let Some(expiry) = certificates.first().and_then(|first| certificate_expiry(first, &name)) {
+            if let Some(expiry) = certificates
+                .first()
+                .and_then(|first| certificate_expiry(first, &name))
+            {
                 security.record_certificate(peer, expiry);
             }
             Ok(Ok(stream))
@@ -155,10 +202,13 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 
 /// Returns why the other side has ended an open TLS connection, if it said so.
 ///
-/// In TLS 1.3, a listener refuses a client's certificate only after the client considers the connection open.
+/// In TLS 1.3, a listener refuses a client's certificate only after the client considers the
+/// connection open.
 pub(super) fn login_failure(error: &io::Error) -> Option<LoginFailure> {
     tls_error(error).map(|error| match error {
-        Error::AlertReceived(alert) if refuses_certificate(*alert) => LoginFailure::ClientCertificateRefused,
+        Error::AlertReceived(alert) if refuses_certificate(*alert) => {
+            LoginFailure::ClientCertificateRefused
+        }
         _ => LoginFailure::TlsFailed,
     })
 }
@@ -180,12 +230,18 @@ fn refuses_certificate(alert: AlertDescription) -> bool {
 
 /// Returns what to do if the listener refuses this node's certificate.
 pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
-    let own = options.tls.as_ref().and_then(|tls| tls.certificate.as_ref());
+    let own = options
+        .tls
+        .as_ref()
+        .and_then(|tls| tls.certificate.as_ref());
     let text = match own {
-        None => format!("the listener requires a client certificate: set {SECTION}.tls.cert and {SECTION}.tls.key"),
+        None => format!(
+            "the listener requires a client certificate: set {SECTION}.tls.cert and \
+             {SECTION}.tls.key"
+        ),
         Some((certificate, _)) => format!(
-            "the listener refuses the certificate in {}: check that it has not expired, and that the listener's \
-             truststore contains the authority that signed it",
+            "the listener refuses the certificate in {}: check that it has not expired, and that \
+             the listener's truststore contains the authority that signed it",
             certificate.display()
         ),
     };
@@ -194,32 +250,54 @@ pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
 
 /// Returns what to do if the settings name no TLS, but the listener requires it.
 pub(super) fn required(options: &SecurityOptions) -> LoginError {
-    let protocol = if options.sasl.is_some() { "SASL_SSL" } else { "SSL\" or \"SASL_SSL" };
-    let text = format!("the listener uses TLS: set {SECTION}.protocol to \"{protocol}\", or correct the port");
+    let protocol = if options.sasl.is_some() {
+        "SASL_SSL"
+    } else {
+        "SSL\" or \"SASL_SSL"
+    };
+    let text = format!(
+        "the listener uses TLS: set {SECTION}.protocol to \"{protocol}\", or correct the port"
+    );
     LoginError::new(LoginFailure::TlsRequired, text)
 }
 
 /// Returns the cause of a failed TLS handshake, and what to do about it.
 fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginError {
     let (failure, text) = match error {
-        Error::InvalidCertificate(certificate) => return explain_certificate(certificate, peer, options),
-        Error::AlertReceived(alert) if refuses_certificate(*alert) => return refused_certificate(options),
-        Error::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion) => (
+        Error::InvalidCertificate(certificate) => {
+            return explain_certificate(certificate, peer, options);
+        }
+        Error::AlertReceived(alert) if refuses_certificate(*alert) => {
+            return refused_certificate(options);
+        }
+        Error::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion,
+        ) => (
             LoginFailure::TlsFailed,
-            "the listener and this node have no TLS version or cipher in common: allow TLSv1.2 or TLSv1.3 in the \
-             brokers' ssl.enabled.protocols"
+            "the listener and this node have no TLS version or cipher in common: allow TLSv1.2 \
+             or TLSv1.3 in the brokers' ssl.enabled.protocols"
                 .to_owned(),
         ),
         Error::InvalidMessage(_) => (
             LoginFailure::NoTls,
-            format!("the listener does not use TLS: correct the port, or set {SECTION}.protocol to the listener's"),
+            format!(
+                "the listener does not use TLS: correct the port, or set {SECTION}.protocol to \
+                 the listener's"
+            ),
         ),
-        other => (LoginFailure::TlsFailed, format!("the TLS connection failed ({other}): read the log of the broker")),
+        other => (
+            LoginFailure::TlsFailed,
+            format!("the TLS connection failed ({other}): read the log of the broker"),
+        ),
     };
     LoginError::new(failure, text)
 }
 
-fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &SecurityOptions) -> LoginError {
+fn explain_certificate(
+    error: &CertificateError,
+    peer: &Endpoint,
+    options: &SecurityOptions,
+) -> LoginError {
     let host = &peer.host;
     let (failure, text) = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -228,47 +306,51 @@ fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &Secu
                 None => "that this machine trusts".to_owned(),
             };
             let text = format!(
-                "no authority {trusted} has signed the listener's certificate: write the certificate of its authority \
-                 into a file, and set {SECTION}.tls.ca. If the listener's certificate is self-signed, write this \
-                 certificate into the file"
+                "no authority {trusted} has signed the listener's certificate: write the \
+                 certificate of its authority into a file, and set {SECTION}.tls.ca. If the \
+                 listener's certificate is self-signed, write this certificate into the file"
             );
             (LoginFailure::UnknownAuthority, text)
         }
         CertificateError::ExpiredContext { not_after, .. } => {
             let text = format!(
-                "the listener's certificate expired on {}: renew it, or correct the clock of this machine",
+                "the listener's certificate expired on {}: renew it, or correct the clock of \
+                 this machine",
                 date(*not_after)
             );
             (LoginFailure::CertificateExpired, text)
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let text = format!(
-                "the listener's certificate is valid only from {} on: correct the clock of this machine, or of the one \
-                 that made the certificate",
+                "the listener's certificate is valid only from {} on: correct the clock of this \
+                 machine, or of the one that made the certificate",
                 date(*not_before)
             );
             (LoginFailure::CertificateExpired, text)
         }
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
             let text = format!(
-                "the listener's certificate names its host only in the subject, which is obsolete: issue it again with \
-                 subjectAltName={}:{host}, or set {SECTION}.tls.verify_hostname = false",
+                "the listener's certificate names its host only in the subject, which is \
+                 obsolete: issue it again with subjectAltName={}:{host}, or set \
+                 {SECTION}.tls.verify_hostname = false",
                 san_kind(host)
             );
             (LoginFailure::WrongHostName, text)
         }
         CertificateError::NotValidForNameContext { presented, .. } => {
             let text = format!(
-                "the listener's certificate is valid for {}, but not for {host}: issue it again with \
-                 subjectAltName={}:{host}, correct advertised.listeners, or set {SECTION}.tls.verify_hostname = false",
+                "the listener's certificate is valid for {}, but not for {host}: issue it again \
+                 with subjectAltName={}:{host}, correct advertised.listeners, or set \
+                 {SECTION}.tls.verify_hostname = false",
                 presented.join(", "),
                 san_kind(host)
             );
             (LoginFailure::WrongHostName, text)
         }
-        other => {
-            (LoginFailure::TlsFailed, format!("the listener's certificate is not usable ({other}): issue it again"))
-        }
+        other => (
+            LoginFailure::TlsFailed,
+            format!("the listener's certificate is not usable ({other}): issue it again"),
+        ),
     };
     LoginError::new(failure, text)
 }
@@ -279,12 +361,17 @@ fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
 }
 
 fn san_kind(host: &str) -> &'static str {
-    if host.parse::<std::net::IpAddr>().is_ok() { "IP" } else { "DNS" }
+    if host.parse::<std::net::IpAddr>().is_ok() {
+        "IP"
+    } else {
+        "DNS"
+    }
 }
 
 fn date(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    jiff::Timestamp::from_second(seconds).map_or_else(|_| "an unknown date".to_owned(), |time| time.to_string())
+    jiff::Timestamp::from_second(seconds)
+        .map_or_else(|_| "an unknown date".to_owned(), |time| time.to_string())
 }
 
 /// Checks the certificates of listeners.
@@ -306,20 +393,32 @@ impl ServerCertVerifier for ListenerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.trusted.contains(end_entity) {
-            // Like Java. WebPKI would refuse a self-signed certificate that is marked as an authority.
+            // Like Java. WebPKI would refuse a self-signed certificate that is marked as an
+            // authority.
             return match self.host_name_check {
-                HostNameCheck::On => verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
-                    .map(|()| ServerCertVerified::assertion()),
+                HostNameCheck::On => {
+                    verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
+                        .map(|()| ServerCertVerified::assertion())
+                }
                 HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
             };
         }
-        match self.webpki.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
+        match self.webpki.verify_server_cert(
+            end_entity,
+            intermediates,
+            server_name,
+            ocsp_response,
+            now,
+        ) {
             // The name is checked last, so everything else is in order.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if self.host_name_check == HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
-            // WebPKI has a different error for a self-signed certificate that is marked as an authority.
-            Err(Error::InvalidCertificate(CertificateError::Other(_))) if is_self_signed(end_entity) => {
+            // WebPKI has a different error for a self-signed certificate that is marked as an
+            // authority.
+            Err(Error::InvalidCertificate(CertificateError::Other(_)))
+                if is_self_signed(end_entity) =>
+            {
                 Err(CertificateError::UnknownIssuer.into())
             }
             other => other,
@@ -332,7 +431,8 @@ impl ServerCertVerifier for ListenerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls12_signature(message, certificate, signature)
+        self.webpki
+            .verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -341,7 +441,8 @@ impl ServerCertVerifier for ListenerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls13_signature(message, certificate, signature)
+        self.webpki
+            .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,6 +1,7 @@
 //! Fetches tokens for OAUTHBEARER from an identity provider, with the grant `client_credentials`.
 //!
-//! The next token is fetched long before the last one expires, so that a login never waits for the identity provider.
+//! The next token is fetched long before the last one expires, so that a login never waits for the
+//! identity provider.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -33,12 +34,14 @@ pub(super) const FETCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 /// The pause after a refusal, which will probably not change by itself.
 const REFUSED_RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// How to ask an identity provider for tokens. The client ID and its secret are the user and the password.
+/// How to ask an identity provider for tokens. The client ID and its secret are the user and the
+/// password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenOptions {
     pub url: String,
     pub scope: Option<String>,
-    /// The authorities that sign the identity provider's certificate, or `None` for those of the operating system.
+    /// The authorities that sign the identity provider's certificate, or `None` for those of the
+    /// operating system.
     pub ca: Option<PathBuf>,
     pub client_encoding: ClientEncoding,
 }
@@ -80,14 +83,22 @@ struct ErrorAnswer {
 }
 
 /// Asks for a token.
-pub(super) async fn fetch(sasl: &SaslOptions, options: &TokenOptions, secret: &[u8]) -> Result<Token, FetchError> {
-    let soon = |text: String| FetchError { error: LoginError::new(LoginFailure::NoToken, text), retry_after: None };
+pub(super) async fn fetch(
+    sasl: &SaslOptions,
+    options: &TokenOptions,
+    secret: &[u8],
+) -> Result<Token, FetchError> {
+    let soon = |text: String| FetchError {
+        error: LoginError::new(LoginFailure::NoToken, text),
+        retry_after: None,
+    };
     let unreachable = |error: reqwest::Error| {
         // The URL is in the message already.
         let reason = root_cause(&error.without_url());
         let url = &options.url;
         soon(format!(
-            "the identity provider does not answer at {url} ({reason}): start it, or correct {SECTION}.oauth.token_url"
+            "the identity provider does not answer at {url} ({reason}): start it, or correct \
+             {SECTION}.oauth.token_url"
         ))
     };
     let client = client(options).await?;
@@ -105,16 +116,28 @@ pub(super) async fn fetch(sasl: &SaslOptions, options: &TokenOptions, secret: &[
     let asked_at = clock::now();
     let response = request.send().await.map_err(unreachable)?;
     let status = response.status();
-    let body = read_body(response, ANSWER_BYTES_MAX).await.map_err(unreachable)?;
+    let body = read_body(response, ANSWER_BYTES_MAX)
+        .await
+        .map_err(unreachable)?;
     if !status.is_success() {
         return Err(refusal(sasl, options, status, &body));
     }
-    let answer: TokenAnswer = serde_json::from_slice(&body)
-        .map_err(|_error| soon(format!("{} returned no token: correct {SECTION}.oauth.token_url", options.url)))?;
-    let lifetime = answer.expires_in.map_or(LIFETIME_DEFAULT, Duration::from_secs);
+    let answer: TokenAnswer = serde_json::from_slice(&body).map_err(|_error| {
+        soon(format!(
+            "{} returned no token: correct {SECTION}.oauth.token_url",
+            options.url
+        ))
+    })?;
+    let lifetime = answer
+        .expires_in
+        .map_or(LIFETIME_DEFAULT, Duration::from_secs);
     // The limit prevents an overflow.
     let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
-    Ok(Token { value: answer.access_token.into(), expires_at, refresh_after: refresh_delay(lifetime) })
+    Ok(Token {
+        value: answer.access_token.into(),
+        expires_at,
+        refresh_after: refresh_delay(lifetime),
+    })
 }
 
 fn form(options: &TokenOptions) -> String {
@@ -135,39 +158,80 @@ async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
     let builder = match &options.ca {
         None => builder,
         Some(path) => {
-            let problem =
-                |why: &str| unusable(format!("{} {why}: correct it, or {SECTION}.oauth.tls.ca", path.display()));
-            let content = tokio::fs::read(path).await.map_err(|error| problem(&format!("cannot be read ({error})")))?;
+            let problem = |why: &str| {
+                unusable(format!(
+                    "{} {why}: correct it, or {SECTION}.oauth.tls.ca",
+                    path.display()
+                ))
+            };
+            let content = tokio::fs::read(path)
+                .await
+                .map_err(|error| problem(&format!("cannot be read ({error})")))?;
             let certificates = Certificate::from_pem_bundle(&content);
-            let certificates = certificates.ok().filter(|certificates| !certificates.is_empty());
-            builder.tls_certs_only(certificates.ok_or_else(|| problem("contains no certificate in PEM format"))?)
+            let certificates = certificates
+                .ok()
+                .filter(|certificates| !certificates.is_empty());
+            builder.tls_certs_only(
+                certificates.ok_or_else(|| problem("contains no certificate in PEM format"))?,
+            )
         }
     };
-    builder.build().map_err(|error| unusable(format!("no HTTP client can be built ({})", root_cause(&error))))
+    builder.build().map_err(|error| {
+        unusable(format!(
+            "no HTTP client can be built ({})",
+            root_cause(&error)
+        ))
+    })
 }
 
-fn refusal(sasl: &SaslOptions, options: &TokenOptions, status: StatusCode, body: &[u8]) -> FetchError {
-    let is_code = |text: &String| text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let code = serde_json::from_slice(body).ok().map(|answer: ErrorAnswer| answer.error).filter(is_code);
-    let reason = code.map_or_else(|| status.as_u16().to_string(), |code| format!("{}, {code}", status.as_u16()));
+fn refusal(
+    sasl: &SaslOptions,
+    options: &TokenOptions,
+    status: StatusCode,
+    body: &[u8],
+) -> FetchError {
+    let is_code = |text: &String| {
+        text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    let code = serde_json::from_slice(body)
+        .ok()
+        .map(|answer: ErrorAnswer| answer.error)
+        .filter(is_code);
+    let reason = code.map_or_else(
+        || status.as_u16().to_string(),
+        |code| format!("{}, {code}", status.as_u16()),
+    );
     let url = &options.url;
-    if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::REQUEST_TIMEOUT {
+    if status.is_server_error()
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || status == StatusCode::REQUEST_TIMEOUT
+    {
         let text = format!("the identity provider at {url} has a problem ({reason}): read its log");
-        return FetchError { error: LoginError::new(LoginFailure::NoToken, text), retry_after: None };
+        return FetchError {
+            error: LoginError::new(LoginFailure::NoToken, text),
+            retry_after: None,
+        };
     }
     let text = format!(
-        "the identity provider at {url} refuses the client {:?} ({reason}): correct {SECTION}.sasl.user, the secret in \
-         {}, {SECTION}.oauth.scope or {SECTION}.oauth.token_url",
+        "the identity provider at {url} refuses the client {:?} ({reason}): correct \
+         {SECTION}.sasl.user, the secret in {}, {SECTION}.oauth.scope or \
+         {SECTION}.oauth.token_url",
         sasl.user,
         sasl.password_file.display()
     );
-    FetchError { error: LoginError::new(LoginFailure::NoToken, text), retry_after: Some(REFUSED_RETRY_AFTER) }
+    FetchError {
+        error: LoginError::new(LoginFailure::NoToken, text),
+        retry_after: Some(REFUSED_RETRY_AFTER),
+    }
 }
 
 /// Returns how long to use a token before the next one is fetched, like Kafka's Java client.
 fn refresh_delay(lifetime: Duration) -> Duration {
     let most = lifetime.saturating_mul(4) / 5;
-    match lifetime.checked_sub(REFRESH_BEFORE_EXPIRY).filter(|early| REFRESH_INTERVAL_MIN <= *early) {
+    match lifetime
+        .checked_sub(REFRESH_BEFORE_EXPIRY)
+        .filter(|early| REFRESH_INTERVAL_MIN <= *early)
+    {
         Some(early) => most.min(early),
         None => most,
     }
@@ -180,7 +244,11 @@ mod tests {
     #[test]
     fn next_token_is_fetched_early() {
         let minutes = |count: u64| Duration::from_secs(count * 60);
-        for (lifetime, expected) in [(minutes(60), minutes(48)), (minutes(10), minutes(5)), (minutes(5), minutes(4))] {
+        for (lifetime, expected) in [
+            (minutes(60), minutes(48)),
+            (minutes(10), minutes(5)),
+            (minutes(5), minutes(4)),
+        ] {
             assert_eq!(refresh_delay(lifetime), expected);
         }
     }

@@ -9,11 +9,15 @@ use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicR
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError, topic_name};
+use super::{
+    Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError,
+    topic_name,
+};
 
 /// Number of partitions in one answer. This is also the broker's default limit.
 const PARTITIONS_PER_PAGE: i32 = 2_000;
-/// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a cluster.
+/// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a
+/// cluster.
 const PAGES_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -23,24 +27,40 @@ pub(super) struct TopicsPage {
 }
 
 impl Connection {
-    /// Reads the partitions of these topics, or of all topics if `names` is empty. A topic that spans several pages occurs
-    /// once per page.
-    pub async fn eligibility(&self, names: &[String], within: Duration) -> Result<Answer<Vec<TopicView>>, WireError> {
+    /// Reads the partitions of these topics, or of all topics if `names` is empty. A topic that
+    /// spans several pages occurs once per page.
+    pub async fn eligibility(
+        &self,
+        names: &[String],
+        within: Duration,
+    ) -> Result<Answer<Vec<TopicView>>, WireError> {
         let first = self.eligibility_page(names, None, within).await?;
         let mut cursor = first.body.next.clone();
         let mut result = first.map(|page| page.topics);
         for _ in 0..PAGES_MAX {
-            let Some(position) = cursor.take() else { return Ok(result) };
+            let Some(position) = cursor.take() else {
+                return Ok(result);
+            };
             let remaining = within.saturating_sub(result.asked_at.elapsed());
-            let page = result.add_times(self.eligibility_page(names, Some(&position), remaining).await?);
+            let page = result.add_times(
+                self.eligibility_page(names, Some(&position), remaining)
+                    .await?,
+            );
             result.body.extend(page.topics);
             cursor = page.next;
             if cursor.as_ref().is_some_and(|next| next <= &position) {
                 break;
             }
         }
-        let what = Malformed { what: "DescribeTopicPartitions returns pages without end", left_bytes: 0 };
-        Err(WireError::Malformed { peer: self.peer().clone(), api: Api::DescribeTopicPartitions, what })
+        let what = Malformed {
+            what: "DescribeTopicPartitions returns pages without end",
+            left_bytes: 0,
+        };
+        Err(WireError::Malformed {
+            peer: self.peer().clone(),
+            api: Api::DescribeTopicPartitions,
+            what,
+        })
     }
 
     async fn eligibility_page(
@@ -50,13 +70,21 @@ impl Connection {
         within: Duration,
     ) -> Result<Answer<TopicsPage>, WireError> {
         let to_cursor = |position: &TopicPartition| {
-            Cursor::default().with_topic_name(topic_name(&position.topic)).with_partition_index(position.partition)
+            Cursor::default()
+                .with_topic_name(topic_name(&position.topic))
+                .with_partition_index(position.partition)
         };
         let request = DescribeTopicPartitionsRequest::default()
-            .with_topics(names.iter().map(|topic| TopicRequest::default().with_name(topic_name(topic))).collect())
+            .with_topics(
+                names
+                    .iter()
+                    .map(|topic| TopicRequest::default().with_name(topic_name(topic)))
+                    .collect(),
+            )
             .with_response_partition_limit(PARTITIONS_PER_PAGE)
             .with_cursor(cursor.map(to_cursor));
-        self.call(Api::DescribeTopicPartitions, &request, decode, within).await
+        self.call(Api::DescribeTopicPartitions, &request, decode, within)
+            .await
     }
 }
 
@@ -67,7 +95,10 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Topic
     let next = if reader.i8()? < 0 {
         None
     } else {
-        let next = TopicPartition { topic: reader.string()?, partition: reader.i32()? };
+        let next = TopicPartition {
+            topic: reader.string()?,
+            partition: reader.i32()?,
+        };
         reader.tags()?;
         Some(next)
     };
@@ -83,7 +114,13 @@ fn topic(reader: &mut Reader) -> Result<TopicView, Malformed> {
     let partitions = reader.array(20, partition)?;
     let _authorized_operations = reader.i32()?;
     reader.tags()?;
-    Ok(TopicView { name, id, internal, error, partitions })
+    Ok(TopicView {
+        name,
+        id,
+        internal,
+        error,
+        partitions,
+    })
 }
 
 fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
@@ -97,5 +134,14 @@ fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
     let _last_known_elr = reader.nullable_node_ids()?;
     let offline = reader.node_ids()?;
     reader.tags()?;
-    Ok(PartitionView { index, error, leader, leader_epoch, replicas, isr, elr, offline })
+    Ok(PartitionView {
+        index,
+        error,
+        leader,
+        leader_epoch,
+        replicas,
+        isr,
+        elr,
+        offline,
+    })
 }

@@ -1,6 +1,7 @@
 //! `Metadata`: brokers, topics and partitions as one broker sees them.
 //!
-//! The answer may be outdated. Ask two brokers and believe the higher leader epoch. It contains only unfenced brokers.
+//! The answer may be outdated. Ask two brokers and believe the higher leader epoch. It contains
+//! only unfenced brokers.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Allowed, Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_name};
 
-/// Number of topics in one request. The answer for 1,000 topics with 12 partitions each has about 1 MB.
+/// Number of topics in one request. The answer for 1,000 topics with 12 partitions each has about
+/// 1 MB.
 const TOPICS_PER_REQUEST: usize = 1_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -63,20 +65,27 @@ pub struct PartitionView {
     pub replicas: Vec<i32>,
     /// The last known ISR, if there is no leader.
     pub isr: Vec<i32>,
-    /// Replicas outside the ISR that can become leader without data loss. Only `DescribeTopicPartitions` lists them.
+    /// Replicas outside the ISR that can become leader without data loss. Only
+    /// `DescribeTopicPartitions` lists them.
     pub elr: Vec<i32>,
     /// Replicas on fenced or unregistered brokers, or in failed directories.
     pub offline: Vec<i32>,
 }
 
 impl Connection {
-    pub async fn topology(&self, topics: TopicFilter<'_>, within: Duration) -> Result<Answer<Topology>, WireError> {
+    pub async fn topology(
+        &self,
+        topics: TopicFilter<'_>,
+        within: Duration,
+    ) -> Result<Answer<Topology>, WireError> {
         match topics {
             TopicFilter::All => self.topology_of(None, within).await,
             TopicFilter::Brokers => self.topology_of(Some(&[]), within).await,
             TopicFilter::Named(names) => {
                 let mut chunks = names.chunks(TOPICS_PER_REQUEST);
-                let mut answer = self.topology_of(Some(chunks.next().unwrap_or_default()), within).await?;
+                let mut answer = self
+                    .topology_of(Some(chunks.next().unwrap_or_default()), within)
+                    .await?;
                 for chunk in chunks {
                     let remaining = within.saturating_sub(answer.asked_at.elapsed());
                     let more = answer.add_times(self.topology_of(Some(chunk), remaining).await?);
@@ -88,18 +97,30 @@ impl Connection {
     }
 
     /// Reads what the caller may do with a topic, without testing it.
-    pub async fn allowed_on_topic(&self, topic: &str, within: Duration) -> Result<Answer<Allowed>, WireError> {
-        let request = metadata_request(Some(&[topic.to_owned()])).with_include_topic_authorized_operations(true);
-        self.call(Api::Metadata, &request, decode_allowed, within).await
+    pub async fn allowed_on_topic(
+        &self,
+        topic: &str,
+        within: Duration,
+    ) -> Result<Answer<Allowed>, WireError> {
+        let request = metadata_request(Some(&[topic.to_owned()]))
+            .with_include_topic_authorized_operations(true);
+        self.call(Api::Metadata, &request, decode_allowed, within)
+            .await
     }
 
-    async fn topology_of(&self, names: Option<&[String]>, within: Duration) -> Result<Answer<Topology>, WireError> {
-        self.call(Api::Metadata, &metadata_request(names), decode, within).await
+    async fn topology_of(
+        &self,
+        names: Option<&[String]>,
+        within: Duration,
+    ) -> Result<Answer<Topology>, WireError> {
+        self.call(Api::Metadata, &metadata_request(names), decode, within)
+            .await
     }
 }
 
 fn metadata_request(names: Option<&[String]>) -> MetadataRequest {
-    let requested_topic = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    let requested_topic =
+        |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     MetadataRequest::default()
         .with_topics(names.map(|names| names.iter().map(requested_topic).collect()))
         .with_allow_auto_topic_creation(false)
@@ -113,7 +134,10 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Topol
 /// Returns the operations on the first topic.
 fn decode_allowed(reader: &mut Reader, _version: i16) -> Result<Decoded<Allowed>, Malformed> {
     let (throttle_ms, _, allowed) = read(reader)?;
-    Ok(Decoded::of(throttle_ms, allowed.into_iter().next().unwrap_or(Allowed(0))))
+    Ok(Decoded::of(
+        throttle_ms,
+        allowed.into_iter().next().unwrap_or(Allowed(0)),
+    ))
 }
 
 fn read(reader: &mut Reader) -> Result<(i32, Topology, Vec<Allowed>), Malformed> {
@@ -124,7 +148,15 @@ fn read(reader: &mut Reader) -> Result<(i32, Topology, Vec<Allowed>), Malformed>
     let _random_broker = reader.i32()?;
     let (topics, allowed) = reader.array(26, topic)?.into_iter().unzip();
     reader.tags()?;
-    Ok((throttle_ms, Topology { cluster_id, brokers, topics }, allowed))
+    Ok((
+        throttle_ms,
+        Topology {
+            cluster_id,
+            brokers,
+            topics,
+        },
+        allowed,
+    ))
 }
 
 fn broker(reader: &mut Reader) -> Result<BrokerNode, Malformed> {
@@ -133,12 +165,17 @@ fn broker(reader: &mut Reader) -> Result<BrokerNode, Malformed> {
     let port = port(reader)?;
     let rack = reader.nullable_string()?;
     reader.tags()?;
-    Ok(BrokerNode { id, endpoint: Endpoint { host, port }, rack })
+    Ok(BrokerNode {
+        id,
+        endpoint: Endpoint { host, port },
+        rack,
+    })
 }
 
 /// Reads a port, which Kafka sends as 32 bits.
 pub(super) fn port(reader: &mut Reader) -> Result<u16, Malformed> {
-    u16::try_from(reader.i32()?).map_err(|_wide| reader.malformed("a port is not between 0 and 65535"))
+    u16::try_from(reader.i32()?)
+        .map_err(|_wide| reader.malformed("a port is not between 0 and 65535"))
 }
 
 fn topic(reader: &mut Reader) -> Result<(TopicView, Allowed), Malformed> {
@@ -149,7 +186,16 @@ fn topic(reader: &mut Reader) -> Result<(TopicView, Allowed), Malformed> {
     let partitions = reader.array(18, partition)?;
     let allowed = Allowed(reader.i32()?);
     reader.tags()?;
-    Ok((TopicView { name, id, internal, error, partitions }, allowed))
+    Ok((
+        TopicView {
+            name,
+            id,
+            internal,
+            error,
+            partitions,
+        },
+        allowed,
+    ))
 }
 
 fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
@@ -161,5 +207,14 @@ fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
     let isr = reader.node_ids()?;
     let offline = reader.node_ids()?;
     reader.tags()?;
-    Ok(PartitionView { index, error, leader, leader_epoch, replicas, isr, elr: Vec::new(), offline })
+    Ok(PartitionView {
+        index,
+        error,
+        leader,
+        leader_epoch,
+        replicas,
+        isr,
+        elr: Vec::new(),
+        offline,
+    })
 }

@@ -20,7 +20,10 @@ pub struct Endpoint {
 
 impl Endpoint {
     pub fn new(host: impl Into<String>, port: u16) -> Self {
-        Self { host: host.into(), port }
+        Self {
+            host: host.into(),
+            port,
+        }
     }
 }
 
@@ -44,31 +47,50 @@ pub(super) async fn dial(
     security: &Security,
     within: Duration,
 ) -> Result<Box<dyn ByteStream>, WireError> {
-    let login_failed = |error| WireError::LoginFailed { peer: peer.clone(), error };
+    let login_failed = |error| WireError::LoginFailed {
+        peer: peer.clone(),
+        error,
+    };
     let deadline = clock::now() + within;
     let credentials = security.credentials().map_err(login_failed)?;
     let stream = dial_tcp(peer, within).await?;
-    let Some(connector) = credentials.as_ref().and_then(|credentials| credentials.tls.as_ref()) else {
+    let Some(connector) = credentials
+        .as_ref()
+        .and_then(|credentials| credentials.tls.as_ref())
+    else {
         return Ok(Box::new(stream));
     };
     let opening = tls::connect(connector, security, peer, stream);
     match tokio::time::timeout_at(deadline.into(), opening).await {
         Ok(Ok(Ok(stream))) => Ok(Box::new(stream)),
         Ok(Ok(Err(error))) => Err(login_failed(error)),
-        Ok(Err(error)) => Err(WireError::ConnectionCapped { peer: peer.clone(), why: CloseReason::of(&error) }),
-        Err(_elapsed) => Err(WireError::Unreachable { peer: peer.clone(), why: Obstacle::ConnectTimedOut }),
+        Ok(Err(error)) => Err(WireError::ConnectionCapped {
+            peer: peer.clone(),
+            why: CloseReason::of(&error),
+        }),
+        Err(_elapsed) => Err(WireError::Unreachable {
+            peer: peer.clone(),
+            why: Obstacle::ConnectTimedOut,
+        }),
     }
 }
 
 async fn dial_tcp(peer: &Endpoint, within: Duration) -> Result<TcpStream, WireError> {
-    let unreachable = |why| WireError::Unreachable { peer: peer.clone(), why };
-    let connecting = tokio::time::timeout(within, TcpStream::connect((peer.host.as_str(), peer.port)));
+    let unreachable = |why| WireError::Unreachable {
+        peer: peer.clone(),
+        why,
+    };
+    let connecting =
+        tokio::time::timeout(within, TcpStream::connect((peer.host.as_str(), peer.port)));
     let stream = connecting
         .await
         .map_err(|_elapsed| unreachable(Obstacle::ConnectTimedOut))?
         .map_err(|error| unreachable(obstacle(&error)))?;
-    // Requests are small, and Nagle's algorithm would delay them. This would look like a slow broker.
-    stream.set_nodelay(true).map_err(|error| unreachable(obstacle(&error)))?;
+    // Requests are small, and Nagle's algorithm would delay them. This would look like a slow
+    // broker.
+    stream
+        .set_nodelay(true)
+        .map_err(|error| unreachable(obstacle(&error)))?;
     Ok(stream)
 }
 

@@ -12,7 +12,8 @@ use tanist_model::fast_failover::KafkaRelease;
 pub struct Features {
     /// Minimum and maximum version by Kafka's number of the request.
     offered: BTreeMap<i16, (i16, i16)>,
-    /// The levels of enabled features, such as `metadata.version` and `eligible.leader.replicas.version`.
+    /// The levels of enabled features, such as `metadata.version` and
+    /// `eligible.leader.replicas.version`.
     pub finalized: BTreeMap<String, i16>,
     /// The highest `metadata.version` that the node supports, or 0.
     metadata_version_max: i16,
@@ -20,14 +21,17 @@ pub struct Features {
 
 impl Features {
     pub fn offered(&self, api: Api) -> Option<Versions> {
-        self.offered.get(&api.key()).map(|&(min, max)| Versions { min, max })
+        self.offered
+            .get(&api.key())
+            .map(|&(min, max)| Versions { min, max })
     }
 
     pub fn release(&self) -> KafkaRelease {
         KafkaRelease(self.metadata_version_max)
     }
 
-    /// Returns whether the broker runs in ZooKeeper mode. Only such brokers offer the request `LeaderAndIsr` (KIP-500).
+    /// Returns whether the broker runs in ZooKeeper mode. Only such brokers offer the request
+    /// `LeaderAndIsr` (KIP-500).
     pub fn uses_zookeeper(&self) -> bool {
         const LEADER_AND_ISR: i16 = 4;
         self.offered.contains_key(&LEADER_AND_ISR)
@@ -44,12 +48,17 @@ impl Features {
 
 /// Decodes an `ApiVersions` answer of version 0 or 3.
 ///
-/// A node that does not know the requested version answers in version 0 with `UNSUPPORTED_VERSION`. So the error code
-/// must be read first.
+/// A node that does not know the requested version answers in version 0 with `UNSUPPORTED_VERSION`.
+/// So the error code must be read first.
 pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features>, Malformed> {
     let mut features = Features::default();
     if let Some(code) = ResponseError::try_from_code(reader.i16()?) {
-        return Ok(Decoded { throttle_ms: 0, error: Some(code), message: None, body: features });
+        return Ok(Decoded {
+            throttle_ms: 0,
+            error: Some(code),
+            message: None,
+            body: features,
+        });
     }
     let mut throttle_ms = 0;
     let ranges = if 3 <= version {
@@ -60,7 +69,8 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
         })?
     } else {
         let count = reader.i32()?;
-        let count = usize::try_from(count).map_err(|_negative| reader.malformed("an array length is negative"))?;
+        let count = usize::try_from(count)
+            .map_err(|_negative| reader.malformed("an array length is negative"))?;
         reader.elements(count, 6, range)?
     };
     features.offered = ranges.into_iter().collect();
@@ -69,7 +79,9 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
         reader.tagged(|tag, value| {
             if tag == 0 {
                 let supported = value.array(6, supported)?;
-                let metadata_version = supported.into_iter().find(|(name, _)| name == "metadata.version");
+                let metadata_version = supported
+                    .into_iter()
+                    .find(|(name, _)| name == "metadata.version");
                 features.metadata_version_max = metadata_version.map_or(0, |(_, max)| max);
             } else if tag == 2 {
                 features.finalized = value.array(6, finalized)?.into_iter().collect();

@@ -1,7 +1,7 @@
 //! Prometheus Alertmanager, through its API v2.
 //!
-//! Alertmanager recognises an alert by its labels, so numbers and texts that can change are annotations. It forgets an
-//! alert that is not sent again before `endsAt`.
+//! Alertmanager recognises an alert by its labels, so numbers and texts that can change are
+//! annotations. It forgets an alert that is not sent again before `endsAt`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,11 +13,12 @@ use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret}
 use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
-/// When Alertmanager resolves an alert by itself, because no node reminds it. Prometheus uses a similar time.
+/// When Alertmanager resolves an alert by itself, because no node reminds it. Prometheus uses a
+/// similar time.
 const ENDS_AFTER: Duration = Duration::from_secs(300);
 
-/// How long each alert is open at least. Alertmanager waits before it tells people (`group_wait`, often 30 s), and drops
-/// an alert that has ended by then.
+/// How long each alert is open at least. Alertmanager waits before it tells people (`group_wait`,
+/// often 30 s), and drops an alert that has ended by then.
 const OPEN_MIN: Duration = Duration::from_secs(120);
 
 const ADVICE: &str = "check alerts.alertmanager.urls, which must be addresses of Alertmanager 0.16 or later, and \
@@ -35,21 +36,41 @@ pub(super) async fn send(
     };
     let url = format!("{}/api/v2/alerts", url.trim_end_matches('/'));
     let (body, is_secret) = (alerts(message), authorization.is_some());
-    let request = Request { authorization: authorization.as_ref(), is_secret, ..Request::json(&url, &body, ADVICE) };
+    let request = Request {
+        authorization: authorization.as_ref(),
+        is_secret,
+        ..Request::json(&url, &body, ADVICE)
+    };
     http::send(request, ca).await.map(drop)
 }
 
 fn alerts(message: Message<'_>) -> Json {
-    let Message { change, alert, known, now_wall_ms, .. } = message;
+    let Message {
+        change,
+        alert,
+        known,
+        now_wall_ms,
+        ..
+    } = message;
     let level = alert.notification.level;
-    let after = |wall_ms: u64, time: Duration| wall_ms.saturating_add(u64::try_from(time.as_millis()).unwrap_or(0));
-    let closes = || alert.ended_wall_ms.unwrap_or(now_wall_ms).max(after(known.opened_wall_ms, OPEN_MIN));
+    let after = |wall_ms: u64, time: Duration| {
+        wall_ms.saturating_add(u64::try_from(time.as_millis()).unwrap_or(0))
+    };
+    let closes = || {
+        alert
+            .ended_wall_ms
+            .unwrap_or(now_wall_ms)
+            .max(after(known.opened_wall_ms, OPEN_MIN))
+    };
     match (change, known.open_as) {
         (AlertUpdate::Closed, told) => json!([one(message, told.unwrap_or(level), closes())]),
         (AlertUpdate::Unchanged, None) => json!([one(message, level, closes())]),
         // The level is a label, so Alertmanager takes the alert for a new one. End the old one.
         (AlertUpdate::Updated, Some(told)) if told != level => {
-            json!([one(message, level, after(now_wall_ms, ENDS_AFTER)), one(message, told, now_wall_ms)])
+            json!([
+                one(message, level, after(now_wall_ms, ENDS_AFTER)),
+                one(message, told, now_wall_ms)
+            ])
         }
         (AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged, _) => {
             json!([one(message, level, after(now_wall_ms, ENDS_AFTER))])

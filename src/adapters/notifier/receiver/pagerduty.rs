@@ -37,15 +37,25 @@ pub(super) async fn send(
         {
             fields.insert("client".to_owned(), "Tanist".into());
             fields.insert("payload".to_owned(), payload(&message, level));
-            fields.extend(message.link().map(|link| ("client_url".to_owned(), link.into())));
+            fields.extend(
+                message
+                    .link()
+                    .map(|link| ("client_url".to_owned(), link.into())),
+            );
         }
-        http::send(Request::json(url, &event, ADVICE), ca).await.map(drop)
+        http::send(Request::json(url, &event, ADVICE), ca)
+            .await
+            .map(drop)
     };
     match message.change {
         AlertUpdate::Closed => send("resolve", told).await,
         AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged => {
             send("trigger", level).await?;
-            if told == level { Ok(()) } else { send("resolve", told).await }
+            if told == level {
+                Ok(())
+            } else {
+                send("resolve", told).await
+            }
         }
     }
 }
@@ -63,8 +73,16 @@ fn payload(message: &Message<'_>, level: AlertLevel) -> Json {
 
 /// Returns the key by which PagerDuty recognises the alert.
 ///
-/// PagerDuty sends no new notification when an open alert becomes more urgent. A page therefore has a key of its own.
+/// PagerDuty sends no new notification when an open alert becomes more urgent. A page therefore has
+/// a key of its own.
 fn dedup_key(message: &Message<'_>, level: AlertLevel) -> String {
-    let suffix = if level == AlertLevel::Page { "/page" } else { "" };
-    format!("{}/{}{suffix}", message.cluster, message.alert.notification.key)
+    let suffix = if level == AlertLevel::Page {
+        "/page"
+    } else {
+        ""
+    };
+    format!(
+        "{}/{}{suffix}",
+        message.cluster, message.alert.notification.key
+    )
 }

@@ -10,12 +10,21 @@ use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret}
 use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
-const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is received, and write \
-                      its URL into alerts.teams.webhook_file";
+const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is received, and \
+                      write its URL into alerts.teams.webhook_file";
 
-pub(super) async fn send(message: Message<'_>, url_file: &Path, ca: Option<&Path>) -> Result<(), DeliveryError> {
+pub(super) async fn send(
+    message: Message<'_>,
+    url_file: &Path,
+    ca: Option<&Path>,
+) -> Result<(), DeliveryError> {
     let url = read_secret(url_file).await?;
-    http::send(Request::json(url.expose_secret(), &content(&message), ADVICE), ca).await.map(drop)
+    http::send(
+        Request::json(url.expose_secret(), &content(&message), ADVICE),
+        ca,
+    )
+    .await
+    .map(drop)
 }
 
 fn content(message: &Message<'_>) -> Json {
@@ -31,7 +40,9 @@ fn content(message: &Message<'_>) -> Json {
     })];
     if message.change != AlertUpdate::Closed {
         let details = message.alert.notification.details.iter();
-        body.extend(details.map(|detail| json!({ "type": "TextBlock", "text": detail, "wrap": true })));
+        body.extend(
+            details.map(|detail| json!({ "type": "TextBlock", "text": detail, "wrap": true })),
+        );
     }
     let context = message.context(utc);
     body.push(json!({ "type": "TextBlock", "text": context, "size": "Small", "isSubtle": true, "wrap": true }));

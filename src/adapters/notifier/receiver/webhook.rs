@@ -23,7 +23,10 @@ pub(super) async fn send(
     secret_file: &Path,
     ca: Option<&Path>,
 ) -> Result<(), DeliveryError> {
-    let (url, secret) = (read_secret(url_file).await?, read_secret(secret_file).await?);
+    let (url, secret) = (
+        read_secret(url_file).await?,
+        read_secret(secret_file).await?,
+    );
     let body = event(&message);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose_secret().as_bytes());
     let signature = format!("sha256={}", hex::encode(hmac::sign(&key, body.as_bytes())));
@@ -77,7 +80,11 @@ fn event(message: &Message<'_>) -> String {
 fn encode(text: &str) -> String {
     let byte = |byte: u8| {
         let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
-        if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+        if is_plain {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     text.bytes().map(byte).collect()
 }

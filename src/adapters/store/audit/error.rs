@@ -10,20 +10,47 @@ use tanist_model::ids::RecordIndex;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OpenError {
-    #[error("{path:?} contains the audit log of {found}, not of {wanted}: give this node its own data directory")]
-    OtherOwner { path: PathBuf, found: String, wanted: String },
-    #[error("{path:?} has audit format {found}, but this version reads {wanted}: run the version that wrote it")]
-    OtherVersion { path: PathBuf, found: u32, wanted: u32 },
-    #[error("{path:?} is open in another process: stop the other Tanist node that uses this directory")]
+    #[error(
+        "{path:?} contains the audit log of {found}, not of {wanted}: give this node its own \
+         data directory"
+    )]
+    OtherOwner {
+        path: PathBuf,
+        found: String,
+        wanted: String,
+    },
+    #[error(
+        "{path:?} has audit format {found}, but this version reads {wanted}: run the version \
+         that wrote it"
+    )]
+    OtherVersion {
+        path: PathBuf,
+        found: u32,
+        wanted: u32,
+    },
+    #[error(
+        "{path:?} is open in another process: stop the other Tanist node that uses this directory"
+    )]
     Locked { path: PathBuf },
     #[error(
-        "the disk of {path:?} has {free_bytes} bytes free, but the audit log needs {wanted_bytes}: free space or inodes"
+        "the disk of {path:?} has {free_bytes} bytes free, but the audit log needs \
+         {wanted_bytes}: free space or inodes"
     )]
-    DiskFull { path: PathBuf, free_bytes: u64, wanted_bytes: u64 },
-    #[error("no permission to {what} in {path:?}: give the user of this node read and write access")]
+    DiskFull {
+        path: PathBuf,
+        free_bytes: u64,
+        wanted_bytes: u64,
+    },
+    #[error(
+        "no permission to {what} in {path:?}: give the user of this node read and write access"
+    )]
     Denied { path: PathBuf, what: &'static str },
     #[error("cannot {what} in {path:?}: {message}: check the disk, then restart this node")]
-    Io { path: PathBuf, what: &'static str, message: String },
+    Io {
+        path: PathBuf,
+        what: &'static str,
+        message: String,
+    },
     /// Even a new, empty store does not work.
     #[error("cannot use the audit log in {path:?}: {why}: check the disk, then restart this node")]
     Unusable { path: PathBuf, why: String },
@@ -42,13 +69,23 @@ pub enum AuditError {
     #[error("record {at} does not fit the record before it: it comes from a different history")]
     WrongHash { at: RecordIndex },
     /// Call `AuditStore::quarantine` and restore the records.
-    #[error("a different record {at} is already stored: this copy of the audit log is wrong and must be restored")]
+    #[error(
+        "a different record {at} is already stored: this copy of the audit log is wrong and must \
+         be restored"
+    )]
     Conflict { at: RecordIndex },
     #[error("record {at} is too long for the audit log ({bytes} bytes)")]
     TooLong { at: RecordIndex, bytes: usize },
     /// Nothing was written. Repeat the request when there is space.
-    #[error("the disk of {path:?} has {free_bytes} bytes free, but {wanted_bytes} are needed: free some space")]
-    DiskFull { path: PathBuf, free_bytes: u64, wanted_bytes: u64 },
+    #[error(
+        "the disk of {path:?} has {free_bytes} bytes free, but {wanted_bytes} are needed: free \
+         some space"
+    )]
+    DiskFull {
+        path: PathBuf,
+        free_bytes: u64,
+        wanted_bytes: u64,
+    },
     /// The store has failed. Call `AuditStore::reopen`.
     #[error("the audit log is out of use: {why}")]
     Down { why: String },

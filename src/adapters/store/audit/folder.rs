@@ -1,4 +1,5 @@
-//! The folders of the audit store: who owns it, how it is created, and where it goes if it is damaged.
+//! The folders of the audit store: who owns it, how it is created, and where it goes if it is
+//! damaged.
 //!
 //! ```text
 //! <dir>/store/          the store in use: sled's files and `identity`
@@ -22,8 +23,8 @@ use tanist_model::chain::sha256;
 /// Increase this when the data in sled changes. A store with another number is refused.
 const FORMAT: u32 = 1;
 
-/// Free space in bytes that is needed before anything is written. sled must never see a full disk itself. It grows by
-/// segments of 512 KiB and writes a snapshot when it is opened.
+/// Free space in bytes that is needed before anything is written. sled must never see a full disk
+/// itself. It grows by segments of 512 KiB and writes a snapshot when it is opened.
 pub(super) const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
@@ -67,37 +68,55 @@ impl Folder {
     /// Returns an error if less than `wanted_bytes` is free.
     pub(super) fn require_space(&self, wanted_bytes: u64) -> Result<(), SpaceShortage> {
         match free_bytes(&self.dir) {
-            Ok(free_bytes) if free_bytes < wanted_bytes => Err(SpaceShortage { free_bytes, wanted_bytes }),
+            Ok(free_bytes) if free_bytes < wanted_bytes => Err(SpaceShortage {
+                free_bytes,
+                wanted_bytes,
+            }),
             // If the free space is unknown, try to write anyway.
             Ok(_) | Err(_) => Ok(()),
         }
     }
 
-    /// Checks the `store` folder. Returns an error if it belongs to another node, cluster or version.
+    /// Checks the `store` folder. Returns an error if it belongs to another node, cluster or
+    /// version.
     pub(super) fn inspect(&self, owner: &Identity) -> Result<FolderState, OpenError> {
         let path = self.store();
         match fs::metadata(&path) {
             Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(FolderState::Absent),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(FolderState::Absent);
+            }
             Err(error) => return Err(self.refused("read the folder", &error)),
         }
         let bytes = match fs::read(path.join("identity")) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(FolderState::Unreadable("the identity file is missing".to_owned()));
+                return Ok(FolderState::Unreadable(
+                    "the identity file is missing".to_owned(),
+                ));
             }
             Err(error) => return Err(self.refused("read the identity file", &error)),
         };
         let Some(found) = read_identity(&bytes) else {
-            return Ok(FolderState::Unreadable("the identity file is damaged".to_owned()));
+            return Ok(FolderState::Unreadable(
+                "the identity file is damaged".to_owned(),
+            ));
         };
         if found.format != FORMAT {
-            return Err(OpenError::OtherVersion { path, found: found.format, wanted: FORMAT });
+            return Err(OpenError::OtherVersion {
+                path,
+                found: found.format,
+                wanted: FORMAT,
+            });
         }
         if found.node != owner.node.0 || found.cluster != owner.cluster.0 {
             let found = format!("node {} of cluster {}", found.node, found.cluster);
             let wanted = format!("node {} of cluster {}", owner.node.0, owner.cluster);
-            return Err(OpenError::OtherOwner { path, found, wanted });
+            return Err(OpenError::OtherOwner {
+                path,
+                found,
+                wanted,
+            });
         }
         Ok(FolderState::Valid)
     }
@@ -124,7 +143,9 @@ impl Folder {
     pub(super) fn quarantine(&self, why: &str) -> Result<PathBuf, OpenError> {
         let names = (1_u32..).map(|n| self.dir.join(format!("quarantined-{n}")));
         let mut unused = names.skip_while(|path| path.symlink_metadata().is_ok());
-        let moved_to = unused.next().unwrap_or_else(|| self.dir.join("quarantined"));
+        let moved_to = unused
+            .next()
+            .unwrap_or_else(|| self.dir.join("quarantined"));
         let moved = fs::rename(self.store(), &moved_to).and_then(|()| sync_dir(&self.dir));
         moved.map_err(|error| self.refused("move the damaged store away", &error))?;
         // Ignore an error, for example because of a full disk. The reason is also logged.
@@ -136,10 +157,17 @@ impl Folder {
     pub(super) fn engine_refused(&self, error: EngineError) -> OpenError {
         match error {
             EngineError::Locked => OpenError::Locked { path: self.store() },
-            EngineError::Io { what, kind, message } => self.refused(what, &io::Error::new(kind, message)),
-            EngineError::Damaged(why) | EngineError::SyncFailed(why) | EngineError::SledStopped(why) => {
-                OpenError::Unusable { path: self.store(), why }
-            }
+            EngineError::Io {
+                what,
+                kind,
+                message,
+            } => self.refused(what, &io::Error::new(kind, message)),
+            EngineError::Damaged(why)
+            | EngineError::SyncFailed(why)
+            | EngineError::SledStopped(why) => OpenError::Unusable {
+                path: self.store(),
+                why,
+            },
         }
     }
 
@@ -150,9 +178,17 @@ impl Folder {
             return OpenError::Denied { path, what };
         }
         if matches!(error.kind(), StorageFull | QuotaExceeded) {
-            return OpenError::DiskFull { path, free_bytes: 0, wanted_bytes: RESERVE_BYTES };
+            return OpenError::DiskFull {
+                path,
+                free_bytes: 0,
+                wanted_bytes: RESERVE_BYTES,
+            };
         }
-        OpenError::Io { path, what, message: error.to_string() }
+        OpenError::Io {
+            path,
+            what,
+            message: error.to_string(),
+        }
     }
 }
 
@@ -167,7 +203,11 @@ fn free_bytes(dir: &Path) -> io::Result<u64> {
 }
 
 fn identity_bytes(identity: &Identity) -> Vec<u8> {
-    let file = IdentityFile { cluster: identity.cluster.0.clone(), format: FORMAT, node: identity.node.0 };
+    let file = IdentityFile {
+        cluster: identity.cluster.0.clone(),
+        format: FORMAT,
+        node: identity.node.0,
+    };
     // Plain text and integers can always be encoded. An empty file would be read as damaged.
     let mut bytes = to_canonical_bytes(&file).unwrap_or_default();
     let checksum = sha256(&bytes);
@@ -175,12 +215,15 @@ fn identity_bytes(identity: &Identity) -> Vec<u8> {
     bytes
 }
 
-/// Returns `None` if the checksum is wrong. A damaged file must not look like the store of another node.
+/// Returns `None` if the checksum is wrong. A damaged file must not look like the store of another
+/// node.
 fn read_identity(bytes: &[u8]) -> Option<IdentityFile> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (line, checksum) = text.split_once('\n')?;
     let intact = checksum.strip_suffix('\n')? == sha256(line.as_bytes()).to_string();
-    intact.then(|| from_canonical_bytes(line.as_bytes()).ok()).flatten()
+    intact
+        .then(|| from_canonical_bytes(line.as_bytes()).ok())
+        .flatten()
 }
 
 fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {

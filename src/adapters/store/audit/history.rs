@@ -1,8 +1,8 @@
 //! The records in an open store: checks them all when the store is opened, appends and finds them.
 //!
-//! All records up to the expected head must exist, form a chain and be in every index. Otherwise the store counts as
-//! damaged. Records after the expected head may exist or not. The only repair is to remove the rest of an unfinished
-//! append.
+//! All records up to the expected head must exist, form a chain and be in every index. Otherwise
+//! the store counts as damaged. Records after the expected head may exist or not. The only repair
+//! is to remove the rest of an unfinished append.
 
 use std::path::Path;
 
@@ -41,12 +41,21 @@ pub(super) struct History {
 impl History {
     pub(super) fn open(folder: &Path, expected: ChainHead) -> Result<Self, EngineError> {
         let engine = Engine::open(folder)?;
-        let scan = engine.with("read the history", scan)?.map_err(EngineError::Damaged)?;
-        let hash_at =
-            |index| engine.with("get", |tree| read(tree, index)).ok().flatten()?.ok().map(|(link, _)| link.hash);
+        let scan = engine
+            .with("read the history", scan)?
+            .map_err(EngineError::Damaged)?;
+        let hash_at = |index| {
+            engine
+                .with("get", |tree| read(tree, index))
+                .ok()
+                .flatten()?
+                .ok()
+                .map(|(link, _)| link.hash)
+        };
         match compare_heads(scan.head, expected, hash_at) {
             HeadComparison::Contains { .. } => {}
-            comparison @ (HeadComparison::RecordsMissing { .. } | HeadComparison::Differs { .. }) => {
+            comparison @ (HeadComparison::RecordsMissing { .. }
+            | HeadComparison::Differs { .. }) => {
                 let problem = format!(
                     "it ends with record {}, but record {} was expected: {comparison}",
                     scan.head.index, expected.index
@@ -57,9 +66,14 @@ impl History {
         for keys in scan.orphans.chunks(1024) {
             let mut batch = Batch::default();
             keys.iter().for_each(|key| batch.remove(key.as_slice()));
-            engine.with("remove the rest of an unfinished append", |tree| tree.apply_batch(batch))?;
+            engine.with("remove the rest of an unfinished append", |tree| {
+                tree.apply_batch(batch)
+            })?;
         }
-        Ok(Self { engine, head: scan.head })
+        Ok(Self {
+            engine,
+            head: scan.head,
+        })
     }
 
     pub(super) fn head(&self) -> ChainHead {
@@ -68,7 +82,11 @@ impl History {
 
     /// Appends records in order and skips those that are already stored.
     pub(super) fn append(&mut self, records: &[NewRecord]) -> Result<ChainHead, HistoryError> {
-        let mut writer = BatchWriter { engine: &self.engine, batch: Batch::default(), batch_bytes: 0 };
+        let mut writer = BatchWriter {
+            engine: &self.engine,
+            batch: Batch::default(),
+            batch_bytes: 0,
+        };
         let mut head = self.head;
         for NewRecord { link, keys } in records {
             if link.index <= head.index {
@@ -76,11 +94,16 @@ impl History {
                 continue;
             }
             if head.next_index() < link.index {
-                return Err(HistoryError::Refused(AuditError::Gap { head, got: link.index }));
+                return Err(HistoryError::Refused(AuditError::Gap {
+                    head,
+                    got: link.index,
+                }));
             }
             let next = head.extend(&link.bytes);
             if next.hash != link.hash {
-                return Err(HistoryError::Refused(AuditError::WrongHash { at: link.index }));
+                return Err(HistoryError::Refused(AuditError::WrongHash {
+                    at: link.index,
+                }));
             }
             writer.put(link, &keys.prefixes())?;
             head = next;
@@ -90,15 +113,20 @@ impl History {
         Ok(head)
     }
 
-    /// Refuses a record that differs from the stored one with the same index. `head` includes earlier records of the
-    /// request.
+    /// Refuses a record that differs from the stored one with the same index. `head` includes
+    /// earlier records of the request.
     fn require_same(&self, link: &ChainedRecord, head: ChainHead) -> Result<(), HistoryError> {
-        let stored_hash =
-            if link.index == head.index { Some(head.hash) } else { self.get(link.index)?.map(|stored| stored.hash) };
+        let stored_hash = if link.index == head.index {
+            Some(head.hash)
+        } else {
+            self.get(link.index)?.map(|stored| stored.hash)
+        };
         match stored_hash {
             Some(hash) if hash == link.hash => Ok(()),
             // This also refuses records that occur twice in one request.
-            Some(_) | None => Err(HistoryError::Refused(AuditError::Conflict { at: link.index })),
+            Some(_) | None => Err(HistoryError::Refused(AuditError::Conflict {
+                at: link.index,
+            })),
         }
     }
 
@@ -117,8 +145,9 @@ impl History {
 
     pub(super) fn find(&self, query: &AuditQuery) -> Result<RecordsPage, HistoryError> {
         let records_max = query.limit.records();
-        let mut indexes =
-            self.engine.with("find", |tree| indexes(tree, query, self.head, records_max.saturating_add(1)))?;
+        let mut indexes = self.engine.with("find", |tree| {
+            indexes(tree, query, self.head, records_max.saturating_add(1))
+        })?;
         let mut more = records_max < indexes.len();
         indexes.truncate(records_max);
         let (mut links, mut page_bytes) = (Vec::new(), 0_usize);
@@ -136,7 +165,8 @@ impl History {
     }
 }
 
-/// Collects writes in batches. Writes piece 0 of a record last, so that an incomplete record does not count as stored.
+/// Collects writes in batches. Writes piece 0 of a record last, so that an incomplete record does
+/// not count as stored.
 struct BatchWriter<'a> {
     engine: &'a Engine,
     batch: Batch,
@@ -145,7 +175,12 @@ struct BatchWriter<'a> {
 
 impl BatchWriter<'_> {
     fn put(&mut self, link: &ChainedRecord, prefixes: &[Prefix]) -> Result<(), HistoryError> {
-        let too_long = || HistoryError::Refused(AuditError::TooLong { at: link.index, bytes: link.bytes.len() });
+        let too_long = || {
+            HistoryError::Refused(AuditError::TooLong {
+                at: link.index,
+                bytes: link.bytes.len(),
+            })
+        };
         let value = layout::write_value(link, prefixes).ok_or_else(too_long)?;
         let mut pieces = (0_u32..).zip(value.chunks(layout::PIECE_BYTES));
         let first = pieces.next();
@@ -155,13 +190,19 @@ impl BatchWriter<'_> {
         for prefix in prefixes {
             self.insert(layout::entry_key(prefix, link.index), &[])?;
         }
-        first.map_or(Ok(()), |(number, piece)| self.insert(layout::piece_key(link.index, number), piece))
+        first.map_or(Ok(()), |(number, piece)| {
+            self.insert(layout::piece_key(link.index, number), piece)
+        })
     }
 
     fn insert(&mut self, key: Vec<u8>, value: &[u8]) -> Result<(), HistoryError> {
         self.batch_bytes = self.batch_bytes.saturating_add(key.len() + value.len());
         self.batch.insert(key, value);
-        if BATCH_BYTES <= self.batch_bytes { self.write() } else { Ok(()) }
+        if BATCH_BYTES <= self.batch_bytes {
+            self.write()
+        } else {
+            Ok(())
+        }
     }
 
     fn write(&mut self) -> Result<(), HistoryError> {
@@ -178,15 +219,23 @@ type ReadResult = Option<Result<(ChainedRecord, Vec<Prefix>), String>>;
 
 /// Reads a record. Returns `None` if its piece 0 is missing.
 fn read(tree: &Tree, index: RecordIndex) -> sled::Result<ReadResult> {
-    let Some(first) = tree.get(layout::piece_key(index, 0))? else { return Ok(None) };
+    let Some(first) = tree.get(layout::piece_key(index, 0))? else {
+        return Ok(None);
+    };
     let incomplete = || Some(Err(format!("record {index} is incomplete")));
-    let Some(total_bytes) = layout::value_length(&first) else { return Ok(incomplete()) };
+    let Some(total_bytes) = layout::value_length(&first) else {
+        return Ok(incomplete());
+    };
     let mut value = first.to_vec();
     for piece in 1..layout::piece_count(total_bytes) {
-        let Some(bytes) = tree.get(layout::piece_key(index, piece))? else { return Ok(incomplete()) };
+        let Some(bytes) = tree.get(layout::piece_key(index, piece))? else {
+            return Ok(incomplete());
+        };
         value.extend_from_slice(&bytes);
     }
-    Ok(Some(layout::read_value(index, &value).ok_or_else(|| format!("record {index} cannot be decoded"))))
+    Ok(Some(layout::read_value(index, &value).ok_or_else(|| {
+        format!("record {index} cannot be decoded")
+    })))
 }
 
 struct Scan {
@@ -206,20 +255,27 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
         if next.hash != link.hash {
             return Ok(Err(format!("record {} was changed", link.index)));
         }
-        prefixes.iter().for_each(|prefix| expected_entries.add(&layout::entry_key(prefix, link.index)));
+        prefixes
+            .iter()
+            .for_each(|prefix| expected_entries.add(&layout::entry_key(prefix, link.index)));
         head = next;
     }
     let mut orphans = Vec::new();
     for pair in tree.range(layout::piece_key(head.next_index(), 0)..vec![layout::RECORD_TAG + 1]) {
         let (key, _) = pair?;
         match layout::read_piece_key(&key) {
-            Some((index, piece)) if index == head.next_index() && piece != 0 => orphans.push(key.to_vec()),
+            Some((index, piece)) if index == head.next_index() && piece != 0 => {
+                orphans.push(key.to_vec())
+            }
             Some(_) => return Ok(Err(format!("record {} was dropped", head.next_index()))),
             None => return Ok(Err("the store contains an unknown key".to_owned())),
         }
     }
     let mut actual_entries = IndexChecksum::default();
-    let (before, after) = (tree.range(..vec![layout::RECORD_TAG]), tree.range(vec![layout::RECORD_TAG + 1]..));
+    let (before, after) = (
+        tree.range(..vec![layout::RECORD_TAG]),
+        tree.range(vec![layout::RECORD_TAG + 1]..),
+    );
     for pair in before.chain(after) {
         let (key, _) = pair?;
         match layout::entry_index(&key) {
@@ -254,12 +310,20 @@ impl IndexChecksum {
 }
 
 /// Returns the indexes of at most `max` records that match a query, in the requested order.
-fn indexes(tree: &Tree, query: &AuditQuery, head: ChainHead, max: usize) -> sled::Result<Vec<RecordIndex>> {
+fn indexes(
+    tree: &Tree,
+    query: &AuditQuery,
+    head: ChainHead,
+    max: usize,
+) -> sled::Result<Vec<RecordIndex>> {
     let within = query.from.max(RecordIndex(1))..=query.to.min(head.index);
     let (from, to) = (*within.start(), *within.end());
-    let key_range = |first: &[u8], last: &[u8], from, to| layout::entry_key(first, from)..=layout::entry_key(last, to);
+    let key_range = |first: &[u8], last: &[u8], from, to| {
+        layout::entry_key(first, from)..=layout::entry_key(last, to)
+    };
     let with_prefix = |prefix: &[u8]| key_range(prefix, prefix, from, to);
-    let between = |first: &[u8], last: &[u8]| key_range(first, last, RecordIndex(0), RecordIndex(u64::MAX));
+    let between =
+        |first: &[u8], last: &[u8]| key_range(first, last, RecordIndex(0), RecordIndex(u64::MAX));
     let keys = match query.filter {
         RecordFilter::All => {
             let all = from.0..=to.0;
@@ -272,12 +336,17 @@ fn indexes(tree: &Tree, query: &AuditQuery, head: ChainHead, max: usize) -> sled
         RecordFilter::Incident(incident) => with_prefix(&layout::incident_prefix(incident)),
         RecordFilter::Broker(broker) => with_prefix(&layout::broker_prefix(broker)),
         RecordFilter::Partition(id) => with_prefix(&layout::partition_prefix(id)),
-        RecordFilter::LogTime { from: first, to: last } => {
-            between(&layout::log_time_prefix(first), &layout::log_time_prefix(last))
-        }
-        RecordFilter::WallTime { from_ms, to_ms } => {
-            between(&layout::wall_time_prefix(from_ms), &layout::wall_time_prefix(to_ms))
-        }
+        RecordFilter::LogTime {
+            from: first,
+            to: last,
+        } => between(
+            &layout::log_time_prefix(first),
+            &layout::log_time_prefix(last),
+        ),
+        RecordFilter::WallTime { from_ms, to_ms } => between(
+            &layout::wall_time_prefix(from_ms),
+            &layout::wall_time_prefix(to_ms),
+        ),
     };
     if keys.is_empty() {
         return Ok(Vec::new());
@@ -295,15 +364,29 @@ fn indexes(tree: &Tree, query: &AuditQuery, head: ChainHead, max: usize) -> sled
         .collect()
 }
 
-/// Returns the first record of each incident and change, newest first. Its index is the ID of the incident.
-fn openings(tree: &Tree, from: RecordIndex, to: RecordIndex, max: usize) -> sled::Result<Vec<RecordIndex>> {
+/// Returns the first record of each incident and change, newest first. Its index is the ID of the
+/// incident.
+fn openings(
+    tree: &Tree,
+    from: RecordIndex,
+    to: RecordIndex,
+    max: usize,
+) -> sled::Result<Vec<RecordIndex>> {
     let first = layout::incident_prefix(IncidentId(from.0));
     let mut end = layout::incident_prefix(IncidentId(to.0.saturating_add(1)));
     let mut found = Vec::new();
     // This jumps from one incident to the next, so it does not read all their entries.
     while found.len() < max {
-        let Some((key, _)) = tree.range(first.clone()..end.clone()).next_back().transpose()? else { break };
-        let Some(incident) = layout::entry_incident(&key) else { break };
+        let Some((key, _)) = tree
+            .range(first.clone()..end.clone())
+            .next_back()
+            .transpose()?
+        else {
+            break;
+        };
+        let Some(incident) = layout::entry_incident(&key) else {
+            break;
+        };
         found.push(RecordIndex(incident.0));
         end = layout::incident_prefix(incident);
     }

@@ -1,8 +1,8 @@
 //! Extracts the keys by which a record can be found.
 //!
-//! Only records that introduce brokers or partitions, such as decisions, are indexed by them. Later records such as
-//! outcomes and approvals are indexed by incident only. Otherwise, an incident with 10,000 partitions would add that
-//! many index entries per record.
+//! Only records that introduce brokers or partitions, such as decisions, are indexed by them. Later
+//! records such as outcomes and approvals are indexed by incident only. Otherwise, an incident with
+//! 10,000 partitions would add that many index entries per record.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,11 @@ impl IndexKeys {
         let mut mentioned = MentionedIds::default();
         mentioned.add_body(&record.body);
         // An incident has the index of its first record as ID.
-        let opened = matches!(record.body, Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. }))
-            .then_some(IncidentId(index.0));
+        let opened = matches!(
+            record.body,
+            Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })
+        )
+        .then_some(IncidentId(index.0));
         Self {
             incident: record.incident.or(opened),
             brokers: mentioned.brokers,
@@ -40,7 +43,9 @@ impl MentionedIds {
         match body {
             Body::IncidentOpened(finding)
             | Body::FailedAgain(finding)
-            | Body::IncidentReclassified { to: finding, .. } => self.brokers.extend([finding.broker]),
+            | Body::IncidentReclassified { to: finding, .. } => {
+                self.brokers.extend([finding.broker])
+            }
             Body::Decided(decision) => self.add_decision(decision),
             Body::BrokerChanged { broker, .. } => self.brokers.extend([*broker]),
             Body::MaintenanceBegan { brokers, .. } | Body::MaintenanceEnded { brokers, .. } => {
@@ -72,7 +77,8 @@ impl MentionedIds {
     }
 
     fn add_decision(&mut self, decision: &Decision) {
-        self.brokers.extend(decision.finding.iter().map(|finding| finding.broker));
+        self.brokers
+            .extend(decision.finding.iter().map(|finding| finding.broker));
         if let Some(plan) = &decision.plan {
             self.add_plan(plan);
         }
@@ -80,9 +86,9 @@ impl MentionedIds {
 
     fn add_plan(&mut self, plan: &Plan) {
         match &plan.origin {
-            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } | Origin::Isolation { broker, .. } => {
-                self.brokers.extend([*broker])
-            }
+            Origin::Finding { broker, .. }
+            | Origin::Failback { broker, .. }
+            | Origin::Isolation { broker, .. } => self.brokers.extend([*broker]),
             Origin::Undo { .. } | Origin::Change { .. } => {}
         }
         for step in &plan.steps {
@@ -92,16 +98,21 @@ impl MentionedIds {
                 | Action::ElectPreferred { moves } => {
                     moves.iter().for_each(|change| self.add_move(change));
                 }
-                Action::Unregister { broker } | Action::Isolate { broker } => self.brokers.extend([*broker]),
-                Action::Change(ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions }) => {
-                    self.partitions.extend(partitions.iter().map(|change| change.partition))
+                Action::Unregister { broker } | Action::Isolate { broker } => {
+                    self.brokers.extend([*broker])
                 }
+                Action::Change(
+                    ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions },
+                ) => self
+                    .partitions
+                    .extend(partitions.iter().map(|change| change.partition)),
                 Action::Change(_) => {}
             }
         }
         for choice in &plan.choices {
             // Include the candidates that were not chosen, so that `tanist why` can explain them.
-            self.brokers.extend(choice.candidates.iter().map(|candidate| candidate.broker));
+            self.brokers
+                .extend(choice.candidates.iter().map(|candidate| candidate.broker));
             self.partitions.extend(choice.partitions.iter());
         }
         for order in &plan.undo {
@@ -127,20 +138,38 @@ mod tests {
 
     fn record(incident: Option<IncidentId>, body: Body) -> Record {
         let (by, term, policy) = (NodeId(1), Term(2), Digest([3; 32]));
-        Record { version: RECORD_VERSION, at: LogTime(4), wall_ms: 5, written_by: by, term, policy, incident, body }
+        Record {
+            version: RECORD_VERSION,
+            at: LogTime(4),
+            wall_ms: 5,
+            written_by: by,
+            term,
+            policy,
+            incident,
+            body,
+        }
     }
 
     #[test]
     fn record_without_a_plan_is_indexed_by_incident_and_time() {
-        let keys = IndexKeys::from_record(RecordIndex(9), &record(Some(IncidentId(7)), Body::LeaderElected));
-        let expected = IndexKeys { incident: Some(IncidentId(7)), at: LogTime(4), wall_ms: 5, ..IndexKeys::default() };
+        let keys = IndexKeys::from_record(
+            RecordIndex(9),
+            &record(Some(IncidentId(7)), Body::LeaderElected),
+        );
+        let expected = IndexKeys {
+            incident: Some(IncidentId(7)),
+            at: LogTime(4),
+            wall_ms: 5,
+            ..IndexKeys::default()
+        };
         assert_eq!(keys, expected);
     }
 
     #[test]
     fn plan_is_indexed_by_its_brokers_and_partitions() {
         let topic = TopicId([1; 16]);
-        let partitions: BTreeSet<PartitionId> = [4, 5, 9].map(|number| PartitionId { topic, number }).into();
+        let partitions: BTreeSet<PartitionId> =
+            [4, 5, 9].map(|number| PartitionId { topic, number }).into();
         let elect = Move {
             partitions: partitions.iter().copied().collect(),
             leader: Some(BrokerId(1)),
@@ -158,7 +187,10 @@ mod tests {
         let plan = Plan {
             parent: None,
             also_failed: [].into(),
-            origin: Origin::Failback { broker: BrokerId(7), incident: IncidentId(3) },
+            origin: Origin::Failback {
+                broker: BrokerId(7),
+                incident: IncidentId(3),
+            },
             risk: Risk::Reversible,
             steps: vec![step],
             undo: Vec::new(),
@@ -169,7 +201,10 @@ mod tests {
         assert!(to_canonical_bytes(&plan).is_ok());
         let mut mentioned = MentionedIds::default();
         mentioned.add_plan(&plan);
-        assert_eq!(mentioned.brokers, BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(7)]));
+        assert_eq!(
+            mentioned.brokers,
+            BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(7)])
+        );
         assert_eq!(mentioned.partitions, partitions);
     }
 }

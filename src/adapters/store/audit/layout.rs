@@ -1,6 +1,7 @@
 //! The keys and values of the audit log in sled.
 //!
-//! There is one tree. Each key begins with a letter, and numbers are big-endian, so that sled keeps records in order:
+//! There is one tree. Each key begins with a letter, and numbers are big-endian, so that sled keeps
+//! records in order:
 //!
 //! ```text
 //! r | record index (8) | piece (4)            -> piece of the record's value
@@ -11,9 +12,10 @@
 //! w | wall-clock time in ms (8)    | index (8) -> nothing
 //! ```
 //!
-//! The value of a record is `total length (4) | hash (32) | number of index entries (4) | for each entry its length (1)
-//! and its key without the record index | canonical JSON`. It is split into pieces of [`PIECE_BYTES`]. Piece 0 is
-//! written last, so a record exists only if its piece 0 exists.
+//! The value of a record is `total length (4) | hash (32) | number of index entries (4) | for each
+//! entry its length (1) and its key without the record index | canonical
+//! JSON`. It is split into pieces of [`PIECE_BYTES`]. Piece 0 is written last, so a record exists
+//! only if its piece 0 exists.
 //!
 //! The value contains the index keys so that the indexes can be checked when the store is opened.
 
@@ -25,8 +27,8 @@ use tanist_model::time::LogTime;
 
 /// The length of a piece in bytes.
 ///
-/// sled splits a leaf with more than 16 entries, and stores a leaf of more than 128 KiB in a file under `blobs/` that
-/// it never syncs. 17 pieces of this length stay below that limit.
+/// sled splits a leaf with more than 16 entries, and stores a leaf of more than 128 KiB in a file
+/// under `blobs/` that it never syncs. 17 pieces of this length stay below that limit.
 pub(super) const PIECE_BYTES: usize = 4096;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -76,7 +78,11 @@ impl IndexKeys {
         let brokers = self.brokers.iter().copied().map(broker_prefix);
         let partitions = self.partitions.iter().copied().map(partition_prefix);
         let times = [log_time_prefix(self.at), wall_time_prefix(self.wall_ms)];
-        incident.chain(brokers).chain(partitions).chain(times).collect()
+        incident
+            .chain(brokers)
+            .chain(partitions)
+            .chain(times)
+            .collect()
     }
 }
 
@@ -118,7 +124,12 @@ pub(super) fn read_piece_key(key: &[u8]) -> Option<(RecordIndex, u32)> {
     let (tag, rest) = key.split_first()?;
     let (index, piece) = rest.split_first_chunk::<8>()?;
     let piece: &[u8; 4] = piece.try_into().ok()?;
-    (*tag == RECORD_TAG).then(|| (RecordIndex(u64::from_be_bytes(*index)), u32::from_be_bytes(*piece)))
+    (*tag == RECORD_TAG).then(|| {
+        (
+            RecordIndex(u64::from_be_bytes(*index)),
+            u32::from_be_bytes(*piece),
+        )
+    })
 }
 
 pub(super) fn write_value(link: &ChainedRecord, prefixes: &[Prefix]) -> Option<Vec<u8>> {
@@ -160,7 +171,14 @@ pub(super) fn read_value(index: RecordIndex, value: &[u8]) -> Option<(ChainedRec
         prefixes.push(prefix.to_vec());
         rest = tail;
     }
-    Some((ChainedRecord { index, bytes: rest.to_vec(), hash: Digest(*hash) }, prefixes))
+    Some((
+        ChainedRecord {
+            index,
+            bytes: rest.to_vec(),
+            hash: Digest(*hash),
+        },
+        prefixes,
+    ))
 }
 
 #[cfg(test)]
@@ -173,7 +191,10 @@ mod tests {
         IndexKeys {
             incident: Some(IncidentId(7)),
             brokers: BTreeSet::from([BrokerId(2), BrokerId(3)]),
-            partitions: BTreeSet::from([PartitionId { topic: TopicId([9; 16]), number: 4 }]),
+            partitions: BTreeSet::from([PartitionId {
+                topic: TopicId([9; 16]),
+                number: 4,
+            }]),
             at: LogTime(1000),
             wall_ms: 5,
         }
@@ -181,21 +202,36 @@ mod tests {
 
     #[test]
     fn complete_value_is_decoded_and_truncated_one_is_refused() {
-        let link = ChainedRecord { index: RecordIndex(3), bytes: b"{\"a\":1}".to_vec(), hash: Digest([7; 32]) };
+        let link = ChainedRecord {
+            index: RecordIndex(3),
+            bytes: b"{\"a\":1}".to_vec(),
+            hash: Digest([7; 32]),
+        };
         let value = write_value(&link, &keys().prefixes()).expect("short");
-        assert_eq!(read_value(RecordIndex(3), &value), Some((link, keys().prefixes())));
-        assert!((0..value.len()).all(|length| read_value(RecordIndex(3), &value[..length]).is_none()));
+        assert_eq!(
+            read_value(RecordIndex(3), &value),
+            Some((link, keys().prefixes()))
+        );
+        assert!(
+            (0..value.len()).all(|length| read_value(RecordIndex(3), &value[..length]).is_none())
+        );
     }
 
     #[test]
     fn index_entry_key_contains_the_record_index() {
         assert_eq!(keys().prefixes().len(), 6);
         for prefix in keys().prefixes() {
-            assert_eq!(entry_index(&entry_key(&prefix, RecordIndex(300))), Some(RecordIndex(300)));
+            assert_eq!(
+                entry_index(&entry_key(&prefix, RecordIndex(300))),
+                Some(RecordIndex(300))
+            );
         }
         assert_eq!(entry_index(b"x12345678"), None);
         assert_eq!(entry_index(&entry_key(b"c1", RecordIndex(1))), None);
-        assert_eq!(read_piece_key(&piece_key(RecordIndex(300), 2)), Some((RecordIndex(300), 2)));
+        assert_eq!(
+            read_piece_key(&piece_key(RecordIndex(300), 2)),
+            Some((RecordIndex(300), 2))
+        );
     }
 
     proptest! {

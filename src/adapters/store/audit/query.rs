@@ -17,7 +17,8 @@ pub enum RecordFilter {
         from: LogTime,
         to: LogTime,
     },
-    /// A range of wall-clock time in milliseconds since 1970-01-01 UTC, including both ends. Sorted by wall-clock time.
+    /// A range of wall-clock time in milliseconds since 1970-01-01 UTC, including both ends. Sorted
+    /// by wall-clock time.
     WallTime {
         from_ms: u64,
         to_ms: u64,
@@ -34,12 +35,16 @@ pub enum SortOrder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLimit {
     pub records_max: usize,
-    /// No record is added after this size is reached. The first record is always returned, whatever its size.
+    /// No record is added after this size is reached. The first record is always returned, whatever
+    /// its size.
     pub bytes_max: usize,
 }
 
 impl PageLimit {
-    pub const MAX: Self = Self { records_max: 1000, bytes_max: 4 * 1024 * 1024 };
+    pub const MAX: Self = Self {
+        records_max: 1000,
+        bytes_max: 4 * 1024 * 1024,
+    };
 
     pub(super) fn records(&self) -> usize {
         self.records_max.min(Self::MAX.records_max)
@@ -74,19 +79,31 @@ impl AuditQuery {
 
     /// Returns a query for the newest `records_max` records, newest first.
     pub fn newest_first(filter: RecordFilter, records_max: usize) -> Self {
-        let limit = PageLimit { records_max, ..PageLimit::MAX };
-        Self { order: SortOrder::NewestFirst, limit, ..Self::oldest_first(filter) }
+        let limit = PageLimit {
+            records_max,
+            ..PageLimit::MAX
+        };
+        Self {
+            order: SortOrder::NewestFirst,
+            limit,
+            ..Self::oldest_first(filter)
+        }
     }
 
     /// Returns a query for all records from `from` on.
     pub fn range(from: RecordIndex, limit: PageLimit) -> Self {
-        Self { from, limit, ..Self::oldest_first(RecordFilter::All) }
+        Self {
+            from,
+            limit,
+            ..Self::oldest_first(RecordFilter::All)
+        }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecordsPage {
     pub links: Vec<ChainedRecord>,
-    /// Whether there are more records. To get them, start the next query after the last record of this page.
+    /// Whether there are more records. To get them, start the next query after the last record of
+    /// this page.
     pub more: bool,
 }

@@ -52,8 +52,16 @@ pub(super) fn run(mut service: Service, mut jobs: mpsc::Receiver<Job>) {
 impl Service {
     /// Returns a store that is not open yet.
     pub(super) fn new(dir: PathBuf, identity: Identity) -> Self {
-        let state = State::Down { why: "it is not open yet".to_owned(), distrusted: false };
-        Self { folder: Folder::new(dir), identity, state, closed: None }
+        let state = State::Down {
+            why: "it is not open yet".to_owned(),
+            distrusted: false,
+        };
+        Self {
+            folder: Folder::new(dir),
+            identity,
+            state,
+            closed: None,
+        }
     }
 
     pub(super) fn close(&mut self, closed: oneshot::Sender<()>) {
@@ -61,11 +69,22 @@ impl Service {
     }
 
     pub(super) fn append(&mut self, records: &[NewRecord]) -> Result<ChainHead, AuditError> {
-        let bytes: u64 = records.iter().map(|record| u64::try_from(record.link.bytes.len()).unwrap_or(u64::MAX)).sum();
+        let bytes: u64 = records
+            .iter()
+            .map(|record| u64::try_from(record.link.bytes.len()).unwrap_or(u64::MAX))
+            .sum();
         // sled writes about twice the size of the records, and the index entries need space too.
         let needed_bytes = RESERVE_BYTES.saturating_add(bytes.saturating_mul(3));
-        if let Err(SpaceShortage { free_bytes, wanted_bytes }) = self.folder.require_space(needed_bytes) {
-            return Err(AuditError::DiskFull { path: self.folder.store(), free_bytes, wanted_bytes });
+        if let Err(SpaceShortage {
+            free_bytes,
+            wanted_bytes,
+        }) = self.folder.require_space(needed_bytes)
+        {
+            return Err(AuditError::DiskFull {
+                path: self.folder.store(),
+                free_bytes,
+                wanted_bytes,
+            });
         }
         self.with(|history| history.append(records))
     }
@@ -86,7 +105,10 @@ impl Service {
                 let why = error.to_string();
                 tracing::error!(path = %self.folder.store().display(), %why, "the audit log is out of use");
                 let distrusted = matches!(error, EngineError::SyncFailed(_));
-                self.state = State::Down { why: why.clone(), distrusted };
+                self.state = State::Down {
+                    why: why.clone(),
+                    distrusted,
+                };
                 Err(AuditError::Down { why })
             }
         }
@@ -95,9 +117,16 @@ impl Service {
     pub(super) fn reopen(&mut self, expected: ChainHead) -> Result<OpenedStore, OpenError> {
         let previous = std::mem::replace(
             &mut self.state,
-            State::Down { why: "it is being reopened".to_owned(), distrusted: false },
+            State::Down {
+                why: "it is being reopened".to_owned(),
+                distrusted: false,
+            },
         );
-        if let State::Down { why, distrusted: true } = &previous {
+        if let State::Down {
+            why,
+            distrusted: true,
+        } = &previous
+        {
             // After a failed sync, the page cache may show data that is not on the disk.
             return self.start_empty(why, expected);
         }
@@ -105,18 +134,30 @@ impl Service {
         self.use_opened(open(&self.folder, &self.identity, expected), false)
     }
 
-    pub(super) fn start_empty(&mut self, why: &str, expected: ChainHead) -> Result<OpenedStore, OpenError> {
-        self.state = State::Down { why: why.to_owned(), distrusted: true };
+    pub(super) fn start_empty(
+        &mut self,
+        why: &str,
+        expected: ChainHead,
+    ) -> Result<OpenedStore, OpenError> {
+        self.state = State::Down {
+            why: why.to_owned(),
+            distrusted: true,
+        };
         let result = require_space(&self.folder)
             .and_then(|()| quarantine(&self.folder, &self.identity, expected, why.to_owned()));
-        // If the store was moved away, only the empty one is missing, and a new attempt can create it.
+        // If the store was moved away, only the empty one is missing, and a new attempt can create
+        // it.
         self.use_opened(result, self.folder.has_store())
     }
 
     /// Uses the store if it was opened. `distrusted` applies otherwise.
     fn use_opened(&mut self, result: Opened, distrusted: bool) -> Result<OpenedStore, OpenError> {
-        let (history, opened) =
-            result.inspect_err(|error| self.state = State::Down { why: error.to_string(), distrusted })?;
+        let (history, opened) = result.inspect_err(|error| {
+            self.state = State::Down {
+                why: error.to_string(),
+                distrusted,
+            }
+        })?;
         self.state = State::Open(history);
         Ok(opened)
     }
@@ -142,20 +183,38 @@ fn open(folder: &Folder, identity: &Identity, expected: ChainHead) -> Opened {
 fn quarantine(folder: &Folder, identity: &Identity, expected: ChainHead, why: String) -> Opened {
     let moved_to = folder.quarantine(&why)?;
     tracing::error!(moved_to = %moved_to.display(), %why, "moved the damaged audit log away; it will be restored");
-    create(folder, identity, expected, StoreCondition::Quarantined { moved_to, why })
+    create(
+        folder,
+        identity,
+        expected,
+        StoreCondition::Quarantined { moved_to, why },
+    )
 }
 
-fn create(folder: &Folder, identity: &Identity, expected: ChainHead, condition: StoreCondition) -> Opened {
+fn create(
+    folder: &Folder,
+    identity: &Identity,
+    expected: ChainHead,
+    condition: StoreCondition,
+) -> Opened {
     folder.create(identity)?;
-    let history = History::open(&folder.store(), ChainHead::GENESIS).map_err(|error| folder.engine_refused(error))?;
+    let history = History::open(&folder.store(), ChainHead::GENESIS)
+        .map_err(|error| folder.engine_refused(error))?;
     let opened = OpenedStore::new(history.head(), expected, condition);
     Ok((history, opened))
 }
 
 fn require_space(folder: &Folder) -> Result<(), OpenError> {
-    let disk_full = |SpaceShortage { free_bytes, wanted_bytes }| {
+    let disk_full = |SpaceShortage {
+                         free_bytes,
+                         wanted_bytes,
+                     }| {
         let path = folder.store();
-        OpenError::DiskFull { path, free_bytes, wanted_bytes }
+        OpenError::DiskFull {
+            path,
+            free_bytes,
+            wanted_bytes,
+        }
     };
     folder.require_space(RESERVE_BYTES).map_err(disk_full)
 }

@@ -1,9 +1,10 @@
-//! Adds a checksum to each value, computed from its key and its bytes. redb's own checksums protect pages, but do not
-//! show that a value belongs to its key.
+//! Adds a checksum to each value, computed from its key and its bytes. redb's own checksums protect
+//! pages, but do not show that a value belongs to its key.
 
 use sha2::{Digest as _, Sha256};
 
-/// Eight bytes are enough to detect accidents. The checksum does not protect against attackers, who could recompute it.
+/// Eight bytes are enough to detect accidents. The checksum does not protect against attackers, who
+/// could recompute it.
 const DIGEST_BYTES: usize = 8;
 
 pub(super) fn append_checksum(key: &[u8], bytes: &[u8]) -> Vec<u8> {
@@ -18,7 +19,11 @@ pub(super) fn verify_checksum<'a>(key: &[u8], stored: &'a [u8]) -> Option<&'a [u
 
 fn digest(key: &[u8], bytes: &[u8]) -> [u8; DIGEST_BYTES] {
     let length = u64::try_from(key.len()).unwrap_or(u64::MAX).to_be_bytes();
-    let full_digest = Sha256::new().chain_update(length).chain_update(key).chain_update(bytes).finalize();
+    let full_digest = Sha256::new()
+        .chain_update(length)
+        .chain_update(key)
+        .chain_update(bytes)
+        .finalize();
     let mut digest = [0; DIGEST_BYTES];
     for (target, source) in digest.iter_mut().zip(full_digest) {
         *target = source;

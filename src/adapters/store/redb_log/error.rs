@@ -8,35 +8,58 @@ use tanist_model::ids::{ClusterId, NodeId};
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error(
-        "{} has not been prepared: run `tanist node init` for a new trio, or `tanist node rejoin` if this node was a \
-         member before", .dir.display()
+        "{} has not been prepared: run `tanist node init` for a new trio, or `tanist node \
+         rejoin` if this node was a member before", .dir.display()
     )]
     NotInitialised { dir: PathBuf },
     #[error("{} is not empty, so nothing was changed: choose another directory or move it away", .dir.display())]
     NotEmpty { dir: PathBuf },
     #[error(
-        "{} belongs to node {found}, but the settings say {wanted}: correct `node.id` or `node.data_dir`, and never use \
-         a copied directory for a second node", .dir.display()
+        "{} belongs to node {found}, but the settings say {wanted}: correct `node.id` or \
+         `node.data_dir`, and never use a copied directory for a second node", .dir.display()
     )]
-    OtherNode { dir: PathBuf, found: NodeId, wanted: NodeId },
+    OtherNode {
+        dir: PathBuf,
+        found: NodeId,
+        wanted: NodeId,
+    },
     #[error(
-        "{} belongs to the trio of Kafka cluster {found}, but the settings say {wanted}: correct `node.cluster` or \
-         `node.data_dir`", .dir.display()
+        "{} belongs to the trio of Kafka cluster {found}, but the settings say {wanted}: correct \
+         `node.cluster` or `node.data_dir`", .dir.display()
     )]
-    OtherCluster { dir: PathBuf, found: ClusterId, wanted: ClusterId },
+    OtherCluster {
+        dir: PathBuf,
+        found: ClusterId,
+        wanted: ClusterId,
+    },
     #[error("{} has format {found}, but this version reads {wanted}: run the version that wrote it", .dir.display())]
-    OtherVersion { dir: PathBuf, found: u32, wanted: u32 },
+    OtherVersion {
+        dir: PathBuf,
+        found: u32,
+        wanted: u32,
+    },
     #[error("{} is in use by another process: stop that process first", .dir.display())]
     InUse { dir: PathBuf },
-    #[error("no room left on the disk while {doing}: make room and start the node again; no acknowledged data is lost")]
+    #[error(
+        "no room left on the disk while {doing}: make room and start the node again; no \
+         acknowledged data is lost"
+    )]
     DiskFull { doing: &'static str },
     #[error(
-        "{} has only {found} of the {promised} writes that were synced, so the disk lost data: {REJOIN}", .dir.display()
+        "{} has only {found} of the {promised} writes that were synced, so the disk lost data: \
+         {REJOIN}", .dir.display()
     )]
-    LostWrites { dir: PathBuf, found: u64, promised: u64 },
+    LostWrites {
+        dir: PathBuf,
+        found: u64,
+        promised: u64,
+    },
     #[error("{} is damaged ({what}): {REJOIN}", .dir.display())]
     Damaged { dir: PathBuf, what: String },
-    #[error("an I/O error occurred while {doing}: check that the user of this node can read and write `node.data_dir`")]
+    #[error(
+        "an I/O error occurred while {doing}: check that the user of this node can read and \
+         write `node.data_dir`"
+    )]
     Io {
         doing: &'static str,
         #[source]
@@ -61,13 +84,18 @@ impl StoreError {
     }
 
     pub(super) fn damaged(dir: &Path, what: impl Into<String>) -> Self {
-        Self::Damaged { dir: dir.to_owned(), what: what.into() }
+        Self::Damaged {
+            dir: dir.to_owned(),
+            what: what.into(),
+        }
     }
 
     pub(super) fn redb(dir: &Path, doing: &'static str, error: impl Into<redb::Error>) -> Self {
         let error = error.into();
         if matches!(error, redb::Error::DatabaseAlreadyOpen) {
-            return Self::InUse { dir: dir.to_owned() };
+            return Self::InUse {
+                dir: dir.to_owned(),
+            };
         }
         if matches!(error, redb::Error::PreviousIo) {
             return Self::Stopped;

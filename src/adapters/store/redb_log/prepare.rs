@@ -11,13 +11,13 @@ use super::error::StoreError;
 use super::rows::{self, put, put_entry};
 use super::write_counter::WriteCounter;
 use super::{
-    CUT, DATABASE_FILE, FORMAT_VERSION, HARD_STATE, IDENTITY, LOG, NOTES, SNAPSHOT, STATE, StoreOwner,
-    WRITE_COUNTER_FILE, WRITES,
+    CUT, DATABASE_FILE, FORMAT_VERSION, HARD_STATE, IDENTITY, LOG, NOTES, SNAPSHOT, STATE,
+    StoreOwner, WRITE_COUNTER_FILE, WRITES,
 };
 use tanist_core::consensus::{RecoveredState, snapshot_to_wire, wire};
 
-/// New files get this extension and are renamed at the end, so that an interrupted preparation does not look like a
-/// store.
+/// New files get this extension and are renamed at the end, so that an interrupted preparation does
+/// not look like a store.
 const UNFINISHED: &str = "unfinished";
 
 /// The number of writes in a prepared directory that was never used.
@@ -40,11 +40,14 @@ pub(super) fn init(
     write_first(dir, &database, owner, store_id, first)?;
     drop(database);
     WriteCounter::create(&unfinished(WRITE_COUNTER_FILE), store_id, INITIAL_WRITES)?;
-    // Rename the database first. If the write counter file is then missing, the database shows that it was never used.
+    // Rename the database first. If the write counter file is then missing, the database shows that
+    // it was never used.
     for name in [DATABASE_FILE, WRITE_COUNTER_FILE] {
         fs::rename(unfinished(name), dir.join(name)).map_err(failed)?;
     }
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
+    File::open(dir)
+        .and_then(|dir| dir.sync_all())
+        .map_err(failed)
 }
 
 /// Opens the write counter file. Creates it if a crash during the preparation has prevented that.
@@ -66,7 +69,9 @@ pub(super) fn open_database(
 ) -> Result<Database, StoreError> {
     let mut builder = Database::builder();
     // Without this check, redb may panic on a damaged file.
-    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    builder
+        .set_cache_size(CACHE_BYTES)
+        .set_check_integrity_on_open(true);
     open(&mut builder).map_err(|error| StoreError::redb(dir, "opening the database", error))
 }
 
@@ -81,12 +86,19 @@ pub(super) fn refuse_unless_empty(dir: &Path) -> Result<(), StoreError> {
     let mut leftovers = Vec::new();
     for entry in files {
         let path = entry.map_err(failed)?.path();
-        if path.extension().is_none_or(|extension| extension != UNFINISHED) {
-            return Err(StoreError::NotEmpty { dir: dir.to_owned() });
+        if path
+            .extension()
+            .is_none_or(|extension| extension != UNFINISHED)
+        {
+            return Err(StoreError::NotEmpty {
+                dir: dir.to_owned(),
+            });
         }
         leftovers.push(path);
     }
-    leftovers.into_iter().try_for_each(|path| fs::remove_file(path).map_err(failed))
+    leftovers
+        .into_iter()
+        .try_for_each(|path| fs::remove_file(path).map_err(failed))
 }
 
 fn write_first(
@@ -99,7 +111,9 @@ fn write_first(
     let failed = |error: redb::Error| StoreError::redb(dir, "preparing the database", error);
     let transaction = database.begin_write().map_err(|e| failed(e.into()))?;
     {
-        let mut state = transaction.open_table(STATE).map_err(|e| failed(e.into()))?;
+        let mut state = transaction
+            .open_table(STATE)
+            .map_err(|e| failed(e.into()))?;
         let identity = wire::StoredIdentity {
             format_version: FORMAT_VERSION,
             kafka_cluster_id: owner.cluster.0.clone(),
@@ -107,15 +121,32 @@ fn write_first(
             store_id: Bytes::copy_from_slice(&store_id),
         };
         put(dir, &mut state, IDENTITY, &identity.encode_to_vec())?;
-        put(dir, &mut state, HARD_STATE, &rows::stored_hard_state(&first.hard_state).encode_to_vec())?;
-        put(dir, &mut state, SNAPSHOT, &snapshot_to_wire(first.snapshot.clone()).encode_to_vec())?;
-        put(dir, &mut state, CUT, &rows::stored_position(first.compacted_to).encode_to_vec())?;
+        put(
+            dir,
+            &mut state,
+            HARD_STATE,
+            &rows::stored_hard_state(&first.hard_state).encode_to_vec(),
+        )?;
+        put(
+            dir,
+            &mut state,
+            SNAPSHOT,
+            &snapshot_to_wire(first.snapshot.clone()).encode_to_vec(),
+        )?;
+        put(
+            dir,
+            &mut state,
+            CUT,
+            &rows::stored_position(first.compacted_to).encode_to_vec(),
+        )?;
         put(dir, &mut state, WRITES, &INITIAL_WRITES.to_be_bytes())?;
         let mut log = transaction.open_table(LOG).map_err(|e| failed(e.into()))?;
         for entry in &first.entries {
             put_entry(dir, &mut log, entry)?;
         }
-        transaction.open_table(NOTES).map_err(|e| failed(e.into()))?;
+        transaction
+            .open_table(NOTES)
+            .map_err(|e| failed(e.into()))?;
     }
     transaction.commit().map_err(|e| failed(e.into()))
 }

@@ -12,7 +12,8 @@ use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport
 use tanist_model::operator::{AuditEntry, OperatorResponse};
 use tanist_model::record::{Body, Record};
 
-/// How many records of an incident are read. A failover has fewer than ten. Later ones mostly repeat why Tanist waits.
+/// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
+/// repeat why Tanist waits.
 const INCIDENT_RECORDS_MAX: usize = 100;
 
 impl HistoryReader {
@@ -23,16 +24,29 @@ impl HistoryReader {
         now_wall_ms: u64,
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
-        let began = now_wall_ms.saturating_sub(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
-        let kinds = ["alert", "alert_ended", "failed_again"].map(|kind| format!("\"body\":{{\"{kind}\":"));
-        let scan = self.scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::WallMs(began)).await?;
+        let began =
+            now_wall_ms.saturating_sub(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        let kinds =
+            ["alert", "alert_ended", "failed_again"].map(|kind| format!("\"body\":{{\"{kind}\":"));
+        let scan = self
+            .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::WallMs(began))
+            .await?;
         let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
         pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));
         let incidents_max = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut ids = self.opened_since(began, incidents_max.saturating_add(1)).await?;
+        let mut ids = self
+            .opened_since(began, incidents_max.saturating_add(1))
+            .await?;
         // An incident from before can have failed again in the period.
-        let again = scan.entries.iter().filter(|entry| matches!(entry.record.body, Body::FailedAgain(_)));
-        ids.extend(again.filter(|entry| began <= entry.record.wall_ms).filter_map(|entry| entry.record.incident));
+        let again = scan
+            .entries
+            .iter()
+            .filter(|entry| matches!(entry.record.body, Body::FailedAgain(_)));
+        ids.extend(
+            again
+                .filter(|entry| began <= entry.record.wall_ms)
+                .filter_map(|entry| entry.record.incident),
+        );
         let mut incidents = Vec::new();
         for id in ids.iter().rev().take(incidents_max) {
             let records = self.incident_records(*id).await?;
@@ -43,14 +57,26 @@ impl HistoryReader {
         incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
         let has_more = incidents_max < ids.len() || incidents_max < pages.len();
         pages.truncate(incidents_max);
-        let view = IncidentsView { now_wall_ms, since, session_timeout, incidents, pages, has_more };
+        let view = IncidentsView {
+            now_wall_ms,
+            since,
+            session_timeout,
+            incidents,
+            pages,
+            has_more,
+        };
         Ok(OperatorResponse::Incidents(Box::new(view)))
     }
 
     /// Returns the newest incidents that were opened after a time.
-    async fn opened_since(&self, wall_ms: u64, count_max: usize) -> Result<BTreeSet<IncidentId>, AuditError> {
+    async fn opened_since(
+        &self,
+        wall_ms: u64,
+        count_max: usize,
+    ) -> Result<BTreeSet<IncidentId>, AuditError> {
         let mut ids = BTreeSet::new();
-        let mut query = AuditQuery::newest_first(RecordFilter::Openings, PageLimit::MAX.records_max);
+        let mut query =
+            AuditQuery::newest_first(RecordFilter::Openings, PageLimit::MAX.records_max);
         loop {
             let page = self.store.find(query).await?;
             let oldest = page.links.last().map(|link| link.index);
@@ -63,21 +89,39 @@ impl HistoryReader {
                     ids.insert(IncidentId(opening.index.0));
                 }
             }
-            match oldest.and_then(|index| index.0.checked_sub(1)).filter(|index| page.more && 0 < *index) {
+            match oldest
+                .and_then(|index| index.0.checked_sub(1))
+                .filter(|index| page.more && 0 < *index)
+            {
                 Some(index) => query.to.0 = index,
                 None => return Ok(ids),
             }
         }
     }
 
-    /// Returns the first records of an incident and the newest ones, which contain its last failure and its end.
-    pub(crate) async fn incident_records(&self, incident: IncidentId) -> Result<Vec<AuditEntry>, AuditError> {
+    /// Returns the first records of an incident and the newest ones, which contain its last failure
+    /// and its end.
+    pub(crate) async fn incident_records(
+        &self,
+        incident: IncidentId,
+    ) -> Result<Vec<AuditEntry>, AuditError> {
         let filter = RecordFilter::Incident(incident);
-        let mut page = self.store.find(oldest_first(filter, INCIDENT_RECORDS_MAX)).await?;
+        let mut page = self
+            .store
+            .find(oldest_first(filter, INCIDENT_RECORDS_MAX))
+            .await?;
         if page.more {
-            let from = page.links.last().map(|link| RecordIndex(link.index.0.saturating_add(1))).unwrap_or_default();
-            let newest = AuditQuery { from, ..AuditQuery::newest_first(filter, INCIDENT_RECORDS_MAX) };
-            page.links.extend(self.store.find(newest).await?.links.into_iter().rev());
+            let from = page
+                .links
+                .last()
+                .map(|link| RecordIndex(link.index.0.saturating_add(1)))
+                .unwrap_or_default();
+            let newest = AuditQuery {
+                from,
+                ..AuditQuery::newest_first(filter, INCIDENT_RECORDS_MAX)
+            };
+            page.links
+                .extend(self.store.find(newest).await?.links.into_iter().rev());
         }
         Ok(page.links.into_iter().filter_map(decode_entry).collect())
     }

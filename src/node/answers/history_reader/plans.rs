@@ -9,13 +9,13 @@ use tanist_model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorRespons
 use tanist_model::record::{Body, Decision, Inaction};
 use tanist_model::review::Review;
 
-/// How many records of an incident are searched for its newest plan. While a plan is held, the incident gets one record
-/// a minute.
+/// How many records of an incident are searched for its newest plan. While a plan is held, the
+/// incident gets one record a minute.
 const INCIDENT_RECORDS_MAX: usize = 200;
 
 impl HistoryReader {
-    /// Adds the guard's ruling and the review to the `active` plans. Also returns the plans that open incidents would have run in
-    /// `observe` mode, and those that the guard holds.
+    /// Adds the guard's ruling and the review to the `active` plans. Also returns the plans that
+    /// open incidents would have run in `observe` mode, and those that the guard holds.
     pub(crate) async fn plans(
         &self,
         mut active: Vec<PlanView>,
@@ -23,7 +23,10 @@ impl HistoryReader {
     ) -> Result<Vec<PlanView>, AuditError> {
         for view in &mut active {
             let link = self.store.get(view.decision_record).await?;
-            view.ruling = link.and_then(decode_entry).and_then(with_decision).and_then(|(_, decision)| decision.ruling);
+            view.ruling = link
+                .and_then(decode_entry)
+                .and_then(with_decision)
+                .and_then(|(_, decision)| decision.ruling);
             view.review = self.deciding_review(view.incident).await?;
         }
         for incident in incidents {
@@ -33,23 +36,45 @@ impl HistoryReader {
                 _ => continue,
             };
             let newest_plan = self.newest_plan(incident.id, state).await?;
-            active.extend(newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)));
+            active.extend(
+                newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)),
+            );
         }
         Ok(active)
     }
 
-    /// Returns the newest doubt of the language model since the last failure, or else its newest review.
-    async fn deciding_review(&self, incident: IncidentId) -> Result<Option<Box<Review>>, AuditError> {
-        let query = AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
+    /// Returns the newest doubt of the language model since the last failure, or else its newest
+    /// review.
+    async fn deciding_review(
+        &self,
+        incident: IncidentId,
+    ) -> Result<Option<Box<Review>>, AuditError> {
+        let query =
+            AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
         let bodies = self.entries(query).await?.map(|entry| entry.record.body);
         let reviews = bodies.take_while(|body| !matches!(body, Body::FailedAgain(_)));
-        let reviews = reviews.filter_map(|body| if let Body::Review(review) = body { Some(review) } else { None });
+        let reviews = reviews.filter_map(|body| {
+            if let Body::Review(review) = body {
+                Some(review)
+            } else {
+                None
+            }
+        });
         Ok(reviews.min_by_key(|review| !review.outcome().holds()))
     }
 
-    async fn newest_plan(&self, incident: IncidentId, state: PlanState) -> Result<Option<PlanView>, AuditError> {
-        let query = AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
-        let newest = self.entries(query).await?.filter_map(with_decision).find(|(_, decision)| decision.plan.is_some());
+    async fn newest_plan(
+        &self,
+        incident: IncidentId,
+        state: PlanState,
+    ) -> Result<Option<PlanView>, AuditError> {
+        let query =
+            AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
+        let newest = self
+            .entries(query)
+            .await?
+            .filter_map(with_decision)
+            .find(|(_, decision)| decision.plan.is_some());
         Ok(newest.and_then(|(entry, decision)| plan_view(&entry, &decision, state)))
     }
 
@@ -59,7 +84,10 @@ impl HistoryReader {
         known: Vec<PlanView>,
         prefix: &DigestPrefix,
     ) -> Result<OperatorResponse, AuditError> {
-        let mut found: Vec<PlanView> = known.into_iter().filter(|view| prefix.matches(&view.digest)).collect();
+        let mut found: Vec<PlanView> = known
+            .into_iter()
+            .filter(|view| prefix.matches(&view.digest))
+            .collect();
         if found.is_empty() {
             found = self.find_past_plans(prefix).await?;
         }
@@ -67,7 +95,11 @@ impl HistoryReader {
             (_, None) => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
             (1, Some(view)) => OperatorResponse::Plan(Box::new(view)),
             (_, Some(last)) => OperatorResponse::NotFound(NotFound::Ambiguous(
-                found.iter().chain([&last]).map(|view| view.digest).collect(),
+                found
+                    .iter()
+                    .chain([&last])
+                    .map(|view| view.digest)
+                    .collect(),
             )),
         })
     }
@@ -75,12 +107,19 @@ impl HistoryReader {
     /// Searches the audit log for plans that are no longer active.
     async fn find_past_plans(&self, prefix: &DigestPrefix) -> Result<Vec<PlanView>, AuditError> {
         let scan = self
-            .scan_back(RecordIndex(u64::MAX), &[format!("\"plan_digest\":\"{prefix}")], ScanUntil::FirstMatch)
+            .scan_back(
+                RecordIndex(u64::MAX),
+                &[format!("\"plan_digest\":\"{prefix}")],
+                ScanUntil::FirstMatch,
+            )
             .await?;
         let mut found: Vec<PlanView> = Vec::new();
         for entry in &scan.entries {
-            let Body::Decided(decision) = &entry.record.body else { continue };
-            let plan = plan_view(entry, decision, PlanState::Finished).filter(|plan| prefix.matches(&plan.digest));
+            let Body::Decided(decision) = &entry.record.body else {
+                continue;
+            };
+            let plan = plan_view(entry, decision, PlanState::Finished)
+                .filter(|plan| prefix.matches(&plan.digest));
             found.extend(plan.filter(|plan| found.iter().all(|known| known.digest != plan.digest)));
         }
         Ok(found)
@@ -88,13 +127,19 @@ impl HistoryReader {
 }
 
 fn with_decision(entry: AuditEntry) -> Option<(AuditEntry, Decision)> {
-    let Body::Decided(decision) = &entry.record.body else { return None };
+    let Body::Decided(decision) = &entry.record.body else {
+        return None;
+    };
     let decision = (**decision).clone();
     Some((entry, decision))
 }
 
 fn plan_view(entry: &AuditEntry, decision: &Decision, state: PlanState) -> Option<PlanView> {
-    let (plan, digest, incident) = (decision.plan.clone()?, decision.plan_digest?, entry.record.incident?);
+    let (plan, digest, incident) = (
+        decision.plan.clone()?,
+        decision.plan_digest?,
+        entry.record.incident?,
+    );
     let topics = decision.snapshot.topology.topics.iter();
     Some(PlanView {
         digest,
@@ -104,6 +149,8 @@ fn plan_view(entry: &AuditEntry, decision: &Decision, state: PlanState) -> Optio
         plan,
         ruling: decision.ruling.clone(),
         review: None,
-        topics: topics.map(|(id, topic)| (*id, topic.name.clone())).collect(),
+        topics: topics
+            .map(|(id, topic)| (*id, topic.name.clone()))
+            .collect(),
     })
 }

@@ -1,4 +1,5 @@
-//! Finds the records that `tanist replay` needs: those of the incident, and those with its settings.
+//! Finds the records that `tanist replay` needs: those of the incident, and those with its
+//! settings.
 
 use std::collections::BTreeMap;
 
@@ -14,24 +15,38 @@ use tanist_model::record::Body;
 impl HistoryReader {
     pub(super) async fn replay(&self, question: &Replay) -> Result<OperatorResponse, AuditError> {
         let mut entries = self.incident_records(question.incident).await?;
-        let policies: BTreeMap<Digest, RecordIndex> =
-            entries.iter().map(|entry| (entry.record.policy, entry.index)).collect();
+        let policies: BTreeMap<Digest, RecordIndex> = entries
+            .iter()
+            .map(|entry| (entry.record.policy, entry.index))
+            .collect();
         for (policy, index) in policies {
             entries.extend(self.settings_record(policy, index).await?);
         }
-        // A decision about thousands of partitions takes many milliseconds, which the probes must not wait for.
+        // A decision about thousands of partitions takes many milliseconds, which the probes must
+        // not wait for.
         let question = question.clone();
         let answer = tokio::task::spawn_blocking(move || replay::answer(&question, &entries)).await;
         Ok(answer.unwrap_or(OperatorResponse::OutcomeUnknown))
     }
 
-    /// Returns the newest record up to `to` that contains the settings with this digest. It can be as old as the audit log.
-    async fn settings_record(&self, policy: Digest, mut to: RecordIndex) -> Result<Option<AuditEntry>, AuditError> {
+    /// Returns the newest record up to `to` that contains the settings with this digest. It can be
+    /// as old as the audit log.
+    async fn settings_record(
+        &self,
+        policy: Digest,
+        mut to: RecordIndex,
+    ) -> Result<Option<AuditEntry>, AuditError> {
         let has_settings = |entry: &AuditEntry| {
             entry.record.policy == policy && matches!(entry.record.body, Body::PolicyChanged { .. })
         };
         loop {
-            let scanned = self.scan_back(to, &["\"policy_changed\"".to_owned()], ScanUntil::FirstMatch).await?;
+            let scanned = self
+                .scan_back(
+                    to,
+                    &["\"policy_changed\"".to_owned()],
+                    ScanUntil::FirstMatch,
+                )
+                .await?;
             let found = scanned.entries.into_iter().find(has_settings);
             if found.is_some() || to < scanned.read_from {
                 return Ok(found);

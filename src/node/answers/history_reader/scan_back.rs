@@ -32,19 +32,33 @@ impl HistoryReader {
         texts: &[String],
         until: ScanUntil,
     ) -> Result<ScanResult, AuditError> {
-        let mut result = ScanResult { entries: Vec::new(), read_from: RecordIndex(to.0.saturating_add(1)) };
-        let mut query = AuditQuery { to, ..AuditQuery::newest_first(RecordFilter::All, 1000) };
+        let mut result = ScanResult {
+            entries: Vec::new(),
+            read_from: RecordIndex(to.0.saturating_add(1)),
+        };
+        let mut query = AuditQuery {
+            to,
+            ..AuditQuery::newest_first(RecordFilter::All, 1000)
+        };
         if to == RecordIndex(0) {
             return Ok(result);
         }
         for _ in 0..SCAN_PAGES_MAX {
             let page = self.store.find(query).await?;
-            let Some(last) = page.links.last().map(|link| link.index) else { break };
+            let Some(last) = page.links.last().map(|link| link.index) else {
+                break;
+            };
             result.read_from = last;
-            let oldest_ms = page.links.last().cloned().and_then(decode_entry).map(|entry| entry.record.wall_ms);
+            let oldest_ms = page
+                .links
+                .last()
+                .cloned()
+                .and_then(decode_entry)
+                .map(|entry| entry.record.wall_ms);
             // Searching for text is much faster than parsing up to 48 KiB of JSON.
             let matching = page.links.into_iter().filter(|link| {
-                std::str::from_utf8(&link.bytes).is_ok_and(|bytes| texts.iter().any(|text| bytes.contains(text)))
+                std::str::from_utf8(&link.bytes)
+                    .is_ok_and(|bytes| texts.iter().any(|text| bytes.contains(text)))
             });
             result.entries.extend(matching.filter_map(decode_entry));
             let found = match until {

@@ -33,17 +33,40 @@ impl TestNode {
         let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
         let head = store.append(chained(records)).await.unwrap();
         let (heads, heads_receiver) = watch::channel(BTreeMap::from([(ME, head)]));
-        let reader = HistoryReader::new(ME, vec![NodeId(2), NodeId(3)], cluster(), store, heads_receiver);
-        let reader = HistoryReader { ledger: Some(started.handle.clone()), ..reader };
+        let reader = HistoryReader::new(
+            ME,
+            vec![NodeId(2), NodeId(3)],
+            cluster(),
+            store,
+            heads_receiver,
+        );
+        let reader = HistoryReader {
+            ledger: Some(started.handle.clone()),
+            ..reader
+        };
         let reader = Arc::new(reader);
-        Self { _folder: folder, reader, ledger_handle: started.handle, heads, head, _ledger: started.ledger }
+        Self {
+            _folder: folder,
+            reader,
+            ledger_handle: started.handle,
+            heads,
+            head,
+            _ledger: started.ledger,
+        }
     }
 
     /// Returns what the command line would print. The answer reaches it as JSON.
     async fn ask(&self, body: RequestBody) -> (ExitStatus, String) {
-        let answer = self.reader.answer(&body, DEFAULT_SESSION_TIMEOUT).await.unwrap();
+        let answer = self
+            .reader
+            .answer(&body, DEFAULT_SESSION_TIMEOUT)
+            .await
+            .unwrap();
         let answer = serde_json::from_str(&serde_json::to_string(&answer).unwrap()).unwrap();
-        (ExitStatus::of_answer(&answer), tanist_text::render::answer(&answer, Style::plain(200)))
+        (
+            ExitStatus::of_answer(&answer),
+            tanist_text::render::answer(&answer, Style::plain(200)),
+        )
     }
 
     fn set_head(&self, node: NodeId, head: ChainHead) {
@@ -55,7 +78,10 @@ impl TestNode {
     async fn verification_fails(&self, reason: &str) {
         let (status, text) = self.ask(RequestBody::AuditVerify).await;
         assert_eq!(status, ExitStatus::No, "{text}");
-        assert!(text.contains("the audit log of n1 is DAMAGED (1 fault)") && text.contains(reason), "{text}");
+        assert!(
+            text.contains("the audit log of n1 is DAMAGED (1 fault)") && text.contains(reason),
+            "{text}"
+        );
     }
 }
 
@@ -72,7 +98,10 @@ fn beyond(head: ChainHead, records: u8) -> ChainHead {
 async fn verification_names_the_nodes_that_were_not_compared() {
     let node = TestNode::with(&five_records()).await;
     node.set_head(NodeId(3), node.head);
-    node.ledger_handle.set_checkpoint(Checkpoint { raft_index: RaftIndex(9), head: node.head });
+    node.ledger_handle.set_checkpoint(Checkpoint {
+        raft_index: RaftIndex(9),
+        head: node.head,
+    });
     let (status, text) = node.ask(RequestBody::AuditVerify).await;
     assert_eq!(status, ExitStatus::Yes, "{text}");
     let short = node.head.hash.short();
@@ -90,23 +119,32 @@ async fn verification_names_the_nodes_that_were_not_compared() {
 #[tokio::test]
 async fn history_shorter_than_checkpoint_fails_verification() {
     let node = TestNode::with(&five_records()).await;
-    node.ledger_handle.set_checkpoint(Checkpoint { raft_index: RaftIndex(9), head: beyond(node.head, 2) });
-    node.verification_fails("record 5 is the last one here, but 7 according to the last checkpoint on disk").await;
+    node.ledger_handle.set_checkpoint(Checkpoint {
+        raft_index: RaftIndex(9),
+        head: beyond(node.head, 2),
+    });
+    node.verification_fails(
+        "record 5 is the last one here, but 7 according to the last checkpoint on disk",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn history_without_committed_record_fails_verification() {
     let node = TestNode::with(&five_records()).await;
     node.set_head(ME, beyond(node.head, 1));
-    node.verification_fails("record 5 is the last one here, but 6 according to the records that Raft has committed")
-        .await;
+    node.verification_fails(
+        "record 5 is the last one here, but 6 according to the records that Raft has committed",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn history_shorter_than_on_other_node_fails_verification() {
     let node = TestNode::with(&five_records()).await;
     node.set_head(NodeId(2), beyond(node.head, 3));
-    node.verification_fails("record 5 is the last one here, but 8 according to n2").await;
+    node.verification_fails("record 5 is the last one here, but 8 according to n2")
+        .await;
 }
 
 #[tokio::test]
@@ -119,7 +157,12 @@ async fn history_that_differs_from_other_node_fails_verification() {
 #[test]
 fn changed_and_missing_records_are_distinguished() {
     use tanist_model::chain::{ChainCheck, verify as chain};
-    let links = || chained(&five_records()).into_iter().map(|append| append.link).collect::<Vec<_>>();
+    let links = || {
+        chained(&five_records())
+            .into_iter()
+            .map(|append| append.link)
+            .collect::<Vec<_>>()
+    };
     let fault = |links: Vec<ChainedRecord>| match chain(ChainHead::GENESIS, links) {
         ChainCheck::Intact(_) => None,
         ChainCheck::Broken { at, tampering } => Some(verify::chain_fault(at, tampering)),
@@ -129,32 +172,57 @@ fn changed_and_missing_records_are_distinguished() {
     let mut dropped = links();
     dropped.remove(2);
     assert_eq!(fault(links()), None);
-    assert_eq!(fault(changed), Some(tanist_model::operator::ChainFault::Broken { index: RecordIndex(3) }));
-    assert_eq!(fault(dropped), Some(tanist_model::operator::ChainFault::Missing { index: RecordIndex(3) }));
+    assert_eq!(
+        fault(changed),
+        Some(tanist_model::operator::ChainFault::Broken {
+            index: RecordIndex(3)
+        })
+    );
+    assert_eq!(
+        fault(dropped),
+        Some(tanist_model::operator::ChainFault::Missing {
+            index: RecordIndex(3)
+        })
+    );
 }
 
 #[tokio::test]
 async fn unknown_record_is_reported_with_last_index() {
     let node = TestNode::with(&five_records()).await;
-    let (status, text) = node.ask(RequestBody::AuditShow { index: RecordIndex(9) }).await;
-    assert_eq!((status, text.as_str()), (ExitStatus::No, "no record 9: the last record is 5\n"));
+    let (status, text) = node
+        .ask(RequestBody::AuditShow {
+            index: RecordIndex(9),
+        })
+        .await;
+    assert_eq!(
+        (status, text.as_str()),
+        (ExitStatus::No, "no record 9: the last record is 5\n")
+    );
 }
 
 /// Returns records without relevant content, one per second.
 fn filler(from_ms: u64, records: u64) -> Vec<Record> {
-    (0..records).map(|n| record(from_ms + 1000 * n, Body::LeaderElected)).collect()
+    (0..records)
+        .map(|n| record(from_ms + 1000 * n, Body::LeaderElected))
+        .collect()
 }
 
 /// A decision with a plan for partition `orders-7` in inc-2.
 fn decision(wall_ms: u64, verdict: DecidedAction) -> Record {
     let (index, mut record) = tanist_model::fixture::history().swap_remove(4);
     assert_eq!(index, RecordIndex(5));
-    let Body::Decided(decision) = &mut record.body else { panic!("{record:?}") };
+    let Body::Decided(decision) = &mut record.body else {
+        panic!("{record:?}")
+    };
     if let DecidedAction::DoNothing(Inaction::Held(objections)) = &verdict {
         decision.ruling = Some(GuardRuling::Held(objections.clone()));
     }
     decision.verdict = verdict;
-    Record { wall_ms, incident: Some(IncidentId(2)), ..record }
+    Record {
+        wall_ms,
+        incident: Some(IncidentId(2)),
+        ..record
+    }
 }
 
 fn held() -> DecidedAction {
@@ -177,11 +245,22 @@ fn incident(last: IncidentState) -> IncidentView {
 
 #[tokio::test]
 async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
-    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)]).await;
-    let plans = node.reader.plans(Vec::new(), &[incident(IncidentState::WouldAct(PLAN))]).await.unwrap();
+    let node = TestNode::with(&[
+        record(0, Body::LeaderElected),
+        decision(1, DecidedAction::WouldAct),
+    ])
+    .await;
+    let plans = node
+        .reader
+        .plans(Vec::new(), &[incident(IncidentState::WouldAct(PLAN))])
+        .await
+        .unwrap();
     assert_eq!(plans.len(), 1);
     let plan = &plans[0];
-    assert_eq!((plan.digest, plan.decision_record, &plan.state), (PLAN, RecordIndex(2), &PlanState::WouldAct));
+    assert_eq!(
+        (plan.digest, plan.decision_record, &plan.state),
+        (PLAN, RecordIndex(2), &PlanState::WouldAct)
+    );
     assert_eq!(plan.ruling, Some(GuardRuling::Allowed));
     assert!(plan.topics.values().any(|name| name == "orders"));
 }
@@ -190,17 +269,27 @@ async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
 async fn plan_list_shows_why_the_guard_stopped_a_plan() {
     let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, held())]).await;
     let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
-    let plans = node.reader.plans(Vec::new(), &[incident(last)]).await.unwrap();
+    let plans = node
+        .reader
+        .plans(Vec::new(), &[incident(last)])
+        .await
+        .unwrap();
     assert_eq!(plans.len(), 1);
     assert_eq!(
         (&plans[0].state, &plans[0].ruling),
-        (&PlanState::Held, &Some(GuardRuling::Held(vec![Objection::Paused])))
+        (
+            &PlanState::Held,
+            &Some(GuardRuling::Held(vec![Objection::Paused]))
+        )
     );
 }
 
 #[tokio::test]
 async fn finished_plan_is_found_by_digest() {
-    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)];
+    let mut records = vec![
+        record(0, Body::LeaderElected),
+        decision(1, DecidedAction::WouldAct),
+    ];
     records.extend(filler(1000, 1200));
     let node = TestNode::with(&records).await;
     let show = |digest: &str| {
@@ -208,18 +297,30 @@ async fn finished_plan_is_found_by_digest() {
         async move { node.reader.plan(Vec::new(), &digest).await.unwrap() }
     };
     let answer = show("5e5e5e").await;
-    let OperatorResponse::Plan(view) = answer else { panic!("{answer:?}") };
+    let OperatorResponse::Plan(view) = answer else {
+        panic!("{answer:?}")
+    };
     assert_eq!((view.digest, &view.state), (PLAN, &PlanState::Finished));
 }
 
 #[tokio::test]
 async fn partition_is_found_by_name_in_old_records() {
-    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)];
+    let mut records = vec![
+        record(0, Body::LeaderElected),
+        decision(1, DecidedAction::WouldAct),
+    ];
     records.extend(filler(1000, 1200));
     let node = TestNode::with(&records).await;
-    let (status, text) = node.ask(RequestBody::Why { question: "orders-7".parse().unwrap() }).await;
+    let (status, text) = node
+        .ask(RequestBody::Why {
+            question: "orders-7".parse().unwrap(),
+        })
+        .await;
     assert_eq!(status, ExitStatus::Yes, "{text}");
-    assert!(text.starts_with("b2 would have become leader of orders-7 in inc-2 at "), "{text}");
+    assert!(
+        text.starts_with("b2 would have become leader of orders-7 in inc-2 at "),
+        "{text}"
+    );
     assert!(text.contains(" UTC, but "), "{text}");
 }
 
@@ -227,29 +328,50 @@ async fn partition_is_found_by_name_in_old_records() {
 async fn question_about_old_time_shows_state_at_that_time() {
     // Paused an hour before 1970-01-02 00:00, with more records since then than one query reader.
     let day = 86_400_000;
-    let paused = Body::Paused { by: Person("olga".to_owned()), reason: "a drill".to_owned(), request: RequestId(1) };
+    let paused = Body::Paused {
+        by: Person("olga".to_owned()),
+        reason: "a drill".to_owned(),
+        request: RequestId(1),
+    };
     let mut records = vec![record(day - 3_600_000, paused)];
     records.extend(filler(day - 3_000_000, 2500));
     records.extend(filler(day + 3_600_000, 1500));
     let node = TestNode::with(&records).await;
-    let (_, text) = node.ask(RequestBody::Why { question: "1970-01-02T00:00".parse().unwrap() }).await;
+    let (_, text) = node
+        .ask(RequestBody::Why {
+            question: "1970-01-02T00:00".parse().unwrap(),
+        })
+        .await;
     assert!(text.contains("olga had paused Tanist since"), "{text}");
     assert!(text.contains("UTC, no incident was open"), "{text}");
     assert!(text.contains("Tanist recorded nothing"), "{text}");
-    assert!(text.contains("after record 2501, Tanist wrote nothing for"), "{text}");
+    assert!(
+        text.contains("after record 2501, Tanist wrote nothing for"),
+        "{text}"
+    );
 }
 
 #[test]
 fn node_replacement_is_reported_at_every_stage() {
     let ids = |ids: &[u64]| -> BTreeSet<NodeId> { ids.iter().copied().map(NodeId).collect() };
     let problems = |voters: &[u64], learners: &[u64]| {
-        let members = Members { voters: ids(voters), learners: ids(learners), ..Members::default() };
+        let members = Members {
+            voters: ids(voters),
+            learners: ids(learners),
+            ..Members::default()
+        };
         membership_problems(&members, &ids(&[1, 2, 4]))
     };
     assert_eq!(problems(&[1, 2, 4], &[]), Vec::<String>::new());
-    assert!(matches!(&problems(&[], &[])[..], [alone] if alone.contains("have not admitted this node")));
+    assert!(
+        matches!(&problems(&[], &[])[..], [alone] if alone.contains("have not admitted this node"))
+    );
     let before = problems(&[1, 2, 3], &[]);
-    assert!(matches!(&before[..], [new, old] if new.contains("is not a member") && old.contains("still votes")));
+    assert!(
+        matches!(&before[..], [new, old] if new.contains("is not a member") && old.contains("still votes"))
+    );
     let during = problems(&[1, 2, 3], &[4]);
-    assert!(matches!(&during[..], [new, old] if new.contains("is a learner") && old.contains("still votes")));
+    assert!(
+        matches!(&during[..], [new, old] if new.contains("is a learner") && old.contains("still votes"))
+    );
 }

@@ -1,5 +1,5 @@
-//! Verifies this node's audit log: its hash chain, and its last hash against the copies in redb, in the replicated
-//! state and on the other nodes.
+//! Verifies this node's audit log: its hash chain, and its last hash against the copies in redb, in
+//! the replicated state and on the other nodes.
 
 use std::time::Duration;
 
@@ -7,7 +7,9 @@ use super::HistoryReader;
 use crate::adapters::store::audit::AuditError;
 use tanist_model::chain::{ChainCheck, ChainHead, HeadComparison, Tampering, compare_heads};
 use tanist_model::ids::RecordIndex;
-use tanist_model::operator::{AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse};
+use tanist_model::operator::{
+    AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse,
+};
 
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -23,7 +25,9 @@ impl HistoryReader {
         self.wait_for_heads(&other_heads).await?;
         let (head, mut faults) = match self.store.verify().await? {
             ChainCheck::Intact(head) => (head, Vec::new()),
-            ChainCheck::Broken { at, tampering } => (self.store.head().await?, vec![chain_fault(at, tampering)]),
+            ChainCheck::Broken { at, tampering } => {
+                (self.store.head().await?, vec![chain_fault(at, tampering)])
+            }
         };
         for (source, other) in &other_heads {
             let Some(other) = *other else { continue };
@@ -31,9 +35,16 @@ impl HistoryReader {
             match compare_heads(head, other, |_| stored_hash) {
                 HeadComparison::Contains { .. } => {}
                 HeadComparison::RecordsMissing { .. } => {
-                    faults.push(ChainFault::Truncated { last: head.index, source: *source, source_last: other.index });
+                    faults.push(ChainFault::Truncated {
+                        last: head.index,
+                        source: *source,
+                        source_last: other.index,
+                    });
                 }
-                HeadComparison::Differs { at } => faults.push(ChainFault::Differs { index: at, source: *source }),
+                HeadComparison::Differs { at } => faults.push(ChainFault::Differs {
+                    index: at,
+                    source: *source,
+                }),
             }
         }
         let to_copy = |(source, head): (HeadSource, Option<ChainHead>)| HeadCopy {
@@ -50,7 +61,8 @@ impl HistoryReader {
         }))
     }
 
-    /// Returns the copies of the last hash outside the audit log. A copy is `None` if it is not available.
+    /// Returns the copies of the last hash outside the audit log. A copy is `None` if it is not
+    /// available.
     async fn other_heads(&self) -> Vec<(HeadSource, Option<ChainHead>)> {
         let heads = self.heads.borrow().clone();
         let mut other_heads = vec![(HeadSource::Committed, heads.get(&self.me).copied())];
@@ -58,13 +70,25 @@ impl HistoryReader {
             let checkpoint = ledger.read_checkpoint(CHECKPOINT_READ_TIMEOUT).await;
             other_heads.insert(0, (HeadSource::Checkpoint, checkpoint));
         }
-        other_heads.extend(self.peers.iter().map(|node| (HeadSource::Peer(*node), heads.get(node).copied())));
+        other_heads.extend(
+            self.peers
+                .iter()
+                .map(|node| (HeadSource::Peer(*node), heads.get(node).copied())),
+        );
         other_heads
     }
 
-    async fn wait_for_heads(&self, other_heads: &[(HeadSource, Option<ChainHead>)]) -> Result<(), AuditError> {
-        let furthest = other_heads.iter().filter_map(|(_, head)| head.map(|head| head.index)).max();
-        let Some(furthest) = furthest else { return Ok(()) };
+    async fn wait_for_heads(
+        &self,
+        other_heads: &[(HeadSource, Option<ChainHead>)],
+    ) -> Result<(), AuditError> {
+        let furthest = other_heads
+            .iter()
+            .filter_map(|(_, head)| head.map(|head| head.index))
+            .max();
+        let Some(furthest) = furthest else {
+            return Ok(());
+        };
         let reached = async {
             while self.store.head().await?.index < furthest {
                 tokio::time::sleep(HEAD_POLL_INTERVAL).await;
@@ -72,13 +96,17 @@ impl HistoryReader {
             Ok(())
         };
         // A timeout is not an error here, because the comparison reports the missing records.
-        tokio::time::timeout(HEADS_REACHED_TIMEOUT, reached).await.unwrap_or(Ok(()))
+        tokio::time::timeout(HEADS_REACHED_TIMEOUT, reached)
+            .await
+            .unwrap_or(Ok(()))
     }
 }
 
 pub(super) fn chain_fault(at: RecordIndex, tampering: Tampering) -> ChainFault {
     match tampering {
         Tampering::Dropped => ChainFault::Missing { index: at },
-        Tampering::Changed | Tampering::Inserted | Tampering::Reordered => ChainFault::Broken { index: at },
+        Tampering::Changed | Tampering::Inserted | Tampering::Reordered => {
+            ChainFault::Broken { index: at }
+        }
     }
 }

@@ -19,8 +19,14 @@ const BROKER_INCIDENTS_MAX: usize = 20;
 const LATER_RECORDS_MAX: usize = 50;
 
 /// Kinds of records that show the state at a given time: pauses, settings and open incidents.
-const STATE_RECORD_KINDS: [&str; 6] =
-    ["paused", "resumed", "pause_file_changed", "policy_changed", "incident_opened", "incident_closed"];
+const STATE_RECORD_KINDS: [&str; 6] = [
+    "paused",
+    "resumed",
+    "pause_file_changed",
+    "policy_changed",
+    "incident_opened",
+    "incident_closed",
+];
 
 type RecordsByIndex = BTreeMap<RecordIndex, Record>;
 
@@ -31,7 +37,8 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let mut found = RecordsByIndex::new();
-        self.read_records(&mut found, recent_records(RecordFilter::All)).await?;
+        self.read_records(&mut found, recent_records(RecordFilter::All))
+            .await?;
         let mut read_from = ReadFrom::from(found.keys().next().copied());
         let mut incidents: BTreeSet<IncidentId> = question.incident.into_iter().collect();
         if let Some(broker) = question.broker {
@@ -43,25 +50,46 @@ impl HistoryReader {
             }
         }
         for incident in incidents {
-            self.read_records(&mut found, recent_records(RecordFilter::Incident(incident))).await?;
+            self.read_records(&mut found, recent_records(RecordFilter::Incident(incident)))
+                .await?;
         }
-        // If the question also names an incident, broker or partition, the time only limits the answer.
-        let only_moment = question.incident.is_none() && question.broker.is_none() && question.partition.is_none();
+        // If the question also names an incident, broker or partition, the time only limits the
+        // answer.
+        let only_moment = question.incident.is_none()
+            && question.broker.is_none()
+            && question.partition.is_none();
         if let Some(moment) = question.moment.filter(|_| only_moment) {
             read_from = self.read_around(moment, &mut found).await?;
         }
         let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
-        Ok(OperatorResponse::Explained(render::why(question, &records, read_from, session_timeout)))
+        Ok(OperatorResponse::Explained(render::why(
+            question,
+            &records,
+            read_from,
+            session_timeout,
+        )))
     }
 
-    async fn read_records(&self, found: &mut RecordsByIndex, query: AuditQuery) -> Result<(), AuditError> {
-        found.extend(self.entries(query).await?.map(|entry| (entry.index, entry.record)));
+    async fn read_records(
+        &self,
+        found: &mut RecordsByIndex,
+        query: AuditQuery,
+    ) -> Result<(), AuditError> {
+        found.extend(
+            self.entries(query)
+                .await?
+                .map(|entry| (entry.index, entry.record)),
+        );
         Ok(())
     }
 
     async fn find_incidents(&self, filter: RecordFilter) -> Result<Vec<IncidentId>, AuditError> {
         let mut incidents = Vec::new();
-        for incident in self.entries(recent_records(filter)).await?.filter_map(|entry| entry.record.incident) {
+        for incident in self
+            .entries(recent_records(filter))
+            .await?
+            .filter_map(|entry| entry.record.incident)
+        {
             if !incidents.contains(&incident) && incidents.len() < BROKER_INCIDENTS_MAX {
                 incidents.push(incident);
             }
@@ -69,39 +97,90 @@ impl HistoryReader {
         Ok(incidents)
     }
 
-    /// Reads the records around a time, and those that show the state at that time. Returns the oldest record that was
-    /// searched.
-    async fn read_around(&self, moment: Moment, found: &mut RecordsByIndex) -> Result<ReadFrom, AuditError> {
+    /// Reads the records around a time, and those that show the state at that time. Returns the
+    /// oldest record that was searched.
+    async fn read_around(
+        &self,
+        moment: Moment,
+        found: &mut RecordsByIndex,
+    ) -> Result<ReadFrom, AuditError> {
         let newest = found.values().map(|record| record.wall_ms).max();
-        let Some(at) = newest.and_then(|newest| render::moment_ms(moment, newest)) else { return Ok(ReadFrom::START) };
-        // The records found so far belong to another time. Together with those around `moment` they would look like one
-        // continuous history.
+        let Some(at) = newest.and_then(|newest| render::moment_ms(moment, newest)) else {
+            return Ok(ReadFrom::START);
+        };
+        // The records found so far belong to another time. Together with those around `moment` they
+        // would look like one continuous history.
         let last = found.keys().next_back().copied().unwrap_or_default();
         found.clear();
         for index in [RecordIndex(1), last] {
-            found.extend(self.store.get(index).await?.and_then(decode_entry).map(|entry| (entry.index, entry.record)));
+            found.extend(
+                self.store
+                    .get(index)
+                    .await?
+                    .and_then(decode_entry)
+                    .map(|entry| (entry.index, entry.record)),
+            );
         }
-        let minute =
-            RecordFilter::WallTime { from_ms: at, to_ms: at.saturating_add(render::MINUTE_MS).saturating_sub(1) };
-        self.read_records(found, oldest_first(minute, RECENT_RECORDS_MAX)).await?;
-        let after = RecordFilter::WallTime { from_ms: at.saturating_add(render::MINUTE_MS), to_ms: u64::MAX };
-        self.read_records(found, oldest_first(after, LATER_RECORDS_MAX)).await?;
-        let before = RecordFilter::WallTime { from_ms: 0, to_ms: at.saturating_sub(1) };
+        let minute = RecordFilter::WallTime {
+            from_ms: at,
+            to_ms: at.saturating_add(render::MINUTE_MS).saturating_sub(1),
+        };
+        self.read_records(found, oldest_first(minute, RECENT_RECORDS_MAX))
+            .await?;
+        let after = RecordFilter::WallTime {
+            from_ms: at.saturating_add(render::MINUTE_MS),
+            to_ms: u64::MAX,
+        };
+        self.read_records(found, oldest_first(after, LATER_RECORDS_MAX))
+            .await?;
+        let before = RecordFilter::WallTime {
+            from_ms: 0,
+            to_ms: at.saturating_sub(1),
+        };
         let page = self.store.find(recent_records(before)).await?;
-        let Some(oldest) = page.links.iter().map(|link| link.index).min() else { return Ok(ReadFrom::START) };
-        found.extend(page.links.into_iter().filter_map(decode_entry).map(|entry| (entry.index, entry.record)));
+        let Some(oldest) = page.links.iter().map(|link| link.index).min() else {
+            return Ok(ReadFrom::START);
+        };
+        found.extend(
+            page.links
+                .into_iter()
+                .filter_map(decode_entry)
+                .map(|entry| (entry.index, entry.record)),
+        );
         let patterns = STATE_RECORD_KINDS.map(|kind| format!("\"body\":{{\"{kind}\":"));
-        let scan = self.scan_back(RecordIndex(oldest.0.saturating_sub(1)), &patterns, ScanUntil::FirstRecord).await?;
-        let open: BTreeSet<IncidentId> = scan.entries.iter().filter_map(|entry| entry.record.incident).collect();
-        found.extend(scan.entries.into_iter().map(|entry| (entry.index, entry.record)));
-        for incident in open.into_iter().filter(|incident_id| is_open(*incident_id, at, found)).collect::<Vec<_>>() {
-            let query = AuditQuery { to: oldest, ..recent_records(RecordFilter::Incident(incident)) };
+        let scan = self
+            .scan_back(
+                RecordIndex(oldest.0.saturating_sub(1)),
+                &patterns,
+                ScanUntil::FirstRecord,
+            )
+            .await?;
+        let open: BTreeSet<IncidentId> = scan
+            .entries
+            .iter()
+            .filter_map(|entry| entry.record.incident)
+            .collect();
+        found.extend(
+            scan.entries
+                .into_iter()
+                .map(|entry| (entry.index, entry.record)),
+        );
+        for incident in open
+            .into_iter()
+            .filter(|incident_id| is_open(*incident_id, at, found))
+            .collect::<Vec<_>>()
+        {
+            let query = AuditQuery {
+                to: oldest,
+                ..recent_records(RecordFilter::Incident(incident))
+            };
             self.read_records(found, query).await?;
         }
         Ok(ReadFrom::from(Some(scan.read_from)))
     }
 
-    /// Returns the partitions that have had this name. A topic that was deleted and created again has a new ID.
+    /// Returns the partitions that have had this name. A topic that was deleted and created again
+    /// has a new ID.
     async fn find_partition_ids(
         &self,
         name: &NamedPartition,
@@ -109,13 +188,22 @@ impl HistoryReader {
     ) -> Result<BTreeSet<PartitionId>, AuditError> {
         let mut topics = topics_named(&name.topic, found.values());
         if topics.is_empty() {
-            let oldest =
-                found.keys().next().map_or(RecordIndex(u64::MAX), |index| RecordIndex(index.0.saturating_sub(1)));
+            let oldest = found.keys().next().map_or(RecordIndex(u64::MAX), |index| {
+                RecordIndex(index.0.saturating_sub(1))
+            });
             let pattern = format!("\"name\":\"{}\"", name.topic);
-            let scan = self.scan_back(oldest, &[pattern], ScanUntil::FirstMatch).await?;
+            let scan = self
+                .scan_back(oldest, &[pattern], ScanUntil::FirstMatch)
+                .await?;
             topics = topics_named(&name.topic, scan.entries.iter().map(|entry| &entry.record));
         }
-        Ok(topics.into_iter().map(|topic| PartitionId { topic, number: name.number }).collect())
+        Ok(topics
+            .into_iter()
+            .map(|topic| PartitionId {
+                topic,
+                number: name.number,
+            })
+            .collect())
     }
 }
 
@@ -123,16 +211,30 @@ fn recent_records(filter: RecordFilter) -> AuditQuery {
     AuditQuery::newest_first(filter, RECENT_RECORDS_MAX)
 }
 
-fn topics_named<'a>(name: &str, records: impl Iterator<Item = &'a Record>) -> BTreeSet<tanist_model::ids::TopicId> {
+fn topics_named<'a>(
+    name: &str,
+    records: impl Iterator<Item = &'a Record>,
+) -> BTreeSet<tanist_model::ids::TopicId> {
     let named = records.filter_map(|record| {
-        let Body::Decided(decision) = &record.body else { return None };
+        let Body::Decided(decision) = &record.body else {
+            return None;
+        };
         Some(&decision.snapshot.topology.topics)
     });
-    named.flat_map(|topics| topics.iter().filter(|(_, topic)| topic.name == name).map(|(id, _)| *id)).collect()
+    named
+        .flat_map(|topics| {
+            topics
+                .iter()
+                .filter(|(_, topic)| topic.name == name)
+                .map(|(id, _)| *id)
+        })
+        .collect()
 }
 
 fn is_open(incident: IncidentId, at: u64, found: &RecordsByIndex) -> bool {
     !found.values().any(|record| {
-        record.incident == Some(incident) && record.wall_ms < at && matches!(record.body, Body::IncidentClosed { .. })
+        record.incident == Some(incident)
+            && record.wall_ms < at
+            && matches!(record.body, Body::IncidentClosed { .. })
     })
 }

@@ -28,18 +28,30 @@ struct TestNode {
 fn history(name: &str, last: u64) -> Vec<CommittedRecord> {
     let mut head = ChainHead::GENESIS;
     let kept = |n| {
-        let body = Body::Paused { by: Person("olga".to_owned()), reason: format!("{name} {n}"), request: RequestId(7) };
+        let body = Body::Paused {
+            by: Person("olga".to_owned()),
+            reason: format!("{name} {n}"),
+            request: RequestId(7),
+        };
         let record = record(n, body);
         let bytes = to_canonical_bytes(&record).unwrap();
         head = head.extend(&bytes);
-        CommittedRecord { raft_index: RaftIndex(n + 10), head, bytes, record }
+        CommittedRecord {
+            raft_index: RaftIndex(n + 10),
+            head,
+            bytes,
+            record,
+        }
     };
     (1..=last).map(kept).collect()
 }
 
 impl TestNetwork {
     fn open() -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), inboxes: BTreeMap::new() }
+        Self {
+            folder: tempfile::tempdir().unwrap(),
+            inboxes: BTreeMap::new(),
+        }
     }
 
     /// Starts a node that has stored `stored` and knows that the records up to `committed` exist.
@@ -51,25 +63,51 @@ impl TestNetwork {
         committed: ChainHead,
     ) -> (TestNode, Courier) {
         let dir = self.folder.path().join(node.to_string());
-        let (store, opened) = AuditStore::open(audit_options(&dir, node), ChainHead::GENESIS).await.unwrap();
+        let (store, opened) = AuditStore::open(audit_options(&dir, node), ChainHead::GENESIS)
+            .await
+            .unwrap();
         assert_eq!(opened.condition, StoreCondition::Created);
-        let append = |kept: &CommittedRecord| new_record(kept.head, kept.bytes.clone(), &kept.record);
-        let head = store.append(stored.iter().map(append).collect()).await.unwrap();
+        let append =
+            |kept: &CommittedRecord| new_record(kept.head, kept.bytes.clone(), &kept.record);
+        let head = store
+            .append(stored.iter().map(append).collect())
+            .await
+            .unwrap();
         let (outbox, ledger) = SentFrames::with_handle();
         let (kept, updates) = mpsc::unbounded_channel();
         let (inbox, frames) = mpsc::channel(16);
         self.inboxes.insert(NodeId(node), inbox);
         let peers = peers.iter().copied().map(NodeId).collect();
-        let opened = OpenedStore { head, missing_records: 0, condition: StoreCondition::Intact };
-        let history =
-            History::new(store.clone(), ledger, updates, frames, peers, mpsc::channel(1).0, opened, committed);
+        let opened = OpenedStore {
+            head,
+            missing_records: 0,
+            condition: StoreCondition::Intact,
+        };
+        let history = History::new(
+            store.clone(),
+            ledger,
+            updates,
+            frames,
+            peers,
+            mpsc::channel(1).0,
+            opened,
+            committed,
+        );
         tokio::spawn(history.run());
-        (TestNode { store, kept }, Courier { from: NodeId(node), outbox })
+        (
+            TestNode { store, kept },
+            Courier {
+                from: NodeId(node),
+                outbox,
+            },
+        )
     }
 
     /// Delivers the messages between the nodes until `awaited` completes.
     async fn deliver<T>(&self, couriers: Vec<Courier>, awaited: impl Future<Output = T>) -> T {
-        let deliveries = couriers.into_iter().map(|courier| courier.run(self.inboxes.clone()));
+        let deliveries = couriers
+            .into_iter()
+            .map(|courier| courier.run(self.inboxes.clone()));
         let deliveries = futures::future::join_all(deliveries);
         tokio::select! {
             _ = deliveries => panic!("every node stopped"),
@@ -119,7 +157,9 @@ async fn lost_history_is_fetched_in_several_answers() {
     let mut network = TestNetwork::open();
     let (_whole, first) = network.start(1, &[2], &records, end(&records)).await;
     let (lost, second) = network.start(2, &[1], &[], end(&records)).await;
-    network.deliver(vec![first, second], lost.reaches(end(&records))).await;
+    network
+        .deliver(vec![first, second], lost.reaches(end(&records)))
+        .await;
 }
 
 #[tokio::test]
@@ -130,8 +170,11 @@ async fn new_records_wait_for_missing_records() {
     let (_whole, first) = network.start(1, &[2], old, end(old)).await;
     // This node learns about the gap only from the records that follow it.
     let (lost, second) = network.start(2, &[1], &old[..20], end(&old[..20])).await;
-    new.iter().for_each(|kept| lost.receives(HistoryUpdate::Record(Box::new(kept.clone()))));
-    network.deliver(vec![first, second], lost.reaches(end(&records))).await;
+    new.iter()
+        .for_each(|kept| lost.receives(HistoryUpdate::Record(Box::new(kept.clone()))));
+    network
+        .deliver(vec![first, second], lost.reaches(end(&records)))
+        .await;
 }
 
 #[tokio::test]
@@ -141,7 +184,9 @@ async fn snapshot_receiver_fetches_records_before_snapshot() {
     let (_whole, first) = network.start(1, &[2], &records, end(&records)).await;
     let (new, second) = network.start(2, &[1], &[], ChainHead::GENESIS).await;
     new.receives(HistoryUpdate::FetchUpTo(end(&records)));
-    network.deliver(vec![first, second], new.reaches(end(&records))).await;
+    network
+        .deliver(vec![first, second], new.reaches(end(&records)))
+        .await;
 }
 
 #[tokio::test]
@@ -153,10 +198,15 @@ async fn wrong_records_from_one_node_are_replaced_from_another() {
     let wrong = history("false", 40);
     let (_wrong_node, second) = network.start(2, &[3], &wrong, end(&wrong)).await;
     let (lost, third) = network.start(3, &[1, 2], &[], end(&records)).await;
-    network.deliver(vec![first, second, third], lost.reaches(end(&records))).await;
+    network
+        .deliver(vec![first, second, third], lost.reaches(end(&records)))
+        .await;
     let quarantined = network.folder.path().join("3").join("quarantined-1");
     let reason = std::fs::read_to_string(quarantined.join("WHY")).unwrap();
-    assert!(reason.contains("n2") && reason.contains("another history"), "{reason}");
+    assert!(
+        reason.contains("n2") && reason.contains("another history"),
+        "{reason}"
+    );
 }
 
 #[tokio::test]
@@ -166,9 +216,21 @@ async fn store_that_contradicts_raft_log_is_quarantined() {
     let (_whole, first) = network.start(1, &[2], &records, end(&records)).await;
     let wrong = history("false", 20);
     let (repaired, second) = network.start(2, &[1], &wrong, end(&wrong)).await;
-    records[20..].iter().for_each(|kept| repaired.receives(HistoryUpdate::Record(Box::new(kept.clone()))));
-    network.deliver(vec![first, second], repaired.reaches(end(&records))).await;
-    assert!(network.folder.path().join("2").join("quarantined-1").exists(), "the wrong history was deleted");
+    records[20..]
+        .iter()
+        .for_each(|kept| repaired.receives(HistoryUpdate::Record(Box::new(kept.clone()))));
+    network
+        .deliver(vec![first, second], repaired.reaches(end(&records)))
+        .await;
+    assert!(
+        network
+            .folder
+            .path()
+            .join("2")
+            .join("quarantined-1")
+            .exists(),
+        "the wrong history was deleted"
+    );
 }
 
 #[tokio::test]

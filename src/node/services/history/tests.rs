@@ -16,11 +16,17 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns `count` records. Each `seed` gives a different history.
 fn records(seed: u64, count: u64) -> Vec<NewRecord> {
-    chained(&(0..count).map(|n| record(seed + n, Body::LeaderElected)).collect::<Vec<_>>())
+    chained(
+        &(0..count)
+            .map(|n| record(seed + n, Body::LeaderElected))
+            .collect::<Vec<_>>(),
+    )
 }
 
 fn head_of(records: &[NewRecord]) -> ChainHead {
-    records.iter().fold(ChainHead::GENESIS, |head, record| head.extend(&record.link.bytes))
+    records.iter().fold(ChainHead::GENESIS, |head, record| {
+        head.extend(&record.link.bytes)
+    })
 }
 
 struct Running {
@@ -32,18 +38,40 @@ struct Running {
 }
 
 /// Starts the history of a node that knows about the records up to `committed`.
-fn run(dir: &Path, node: u64, links: Links, store: AuditStore, opened: OpenedStore, committed: ChainHead) -> Running {
+fn run(
+    dir: &Path,
+    node: u64,
+    links: Links,
+    store: AuditStore,
+    opened: OpenedStore,
+    committed: ChainHead,
+) -> Running {
     let started = start_ledger(dir, node, 2, links);
     let (keep, kept) = mpsc::unbounded_channel();
     let (tell, rebuilt) = mpsc::channel(1);
     let peers = vec![NodeId(3 - node)];
-    let history = History::new(store.clone(), started.handle, kept, started.history, peers, tell, opened, committed);
+    let history = History::new(
+        store.clone(),
+        started.handle,
+        kept,
+        started.history,
+        peers,
+        tell,
+        opened,
+        committed,
+    );
     let task = tokio::spawn(history.run());
-    Running { store, rebuilt, _kept: keep, _ledger: started.ledger, _task: task }
+    Running {
+        store,
+        rebuilt,
+        _kept: keep,
+        _ledger: started.ledger,
+        _task: task,
+    }
 }
 
-/// Starts two nodes. Node 1 has stored `stored`. Node 2 uses the store `second` and knows about the records up to
-/// `committed`.
+/// Starts two nodes. Node 1 has stored `stored`. Node 2 uses the store `second` and knows about the
+/// records up to `committed`.
 async fn two(
     dirs: [&Path; 2],
     stored: Vec<NewRecord>,
@@ -51,7 +79,8 @@ async fn two(
     committed: ChainHead,
 ) -> [Running; 2] {
     let (one, one_inbound) = links(1, BTreeMap::new()).await;
-    let (two, two_inbound) = links(2, BTreeMap::from([(NodeId(1), one.address().to_string())])).await;
+    let (two, two_inbound) =
+        links(2, BTreeMap::from([(NodeId(1), one.address().to_string())])).await;
     one.set_peers(&BTreeMap::from([(NodeId(2), two.address().to_string())]));
     let (first, opened) = store(dirs[0], 1, ChainHead::GENESIS).await;
     let head = first.append(stored).await.unwrap();
@@ -59,7 +88,14 @@ async fn two(
     let (second, second_opened) = second;
     [
         run(dirs[0], 1, (one, one_inbound), first, opened, head),
-        run(dirs[1], 2, (two, two_inbound), second, second_opened, committed),
+        run(
+            dirs[1],
+            2,
+            (two, two_inbound),
+            second,
+            second_opened,
+            committed,
+        ),
     ]
 }
 
@@ -69,7 +105,9 @@ async fn reaches(store: &AuditStore, head: ChainHead) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, reached).await.expect("the missing records did not arrive in time");
+    tokio::time::timeout(TIMEOUT, reached)
+        .await
+        .expect("the missing records did not arrive in time");
     assert_eq!(store.verify().await, Ok(ChainCheck::Intact(head)));
 }
 
@@ -96,10 +134,17 @@ async fn damaged_history_is_quarantined_refetched_and_reported() {
     damaged.close().await.unwrap();
     // The store now ends before the checkpoint.
     let opened = store(dirs[1].path(), 2, head).await;
-    assert!(matches!(opened.1.condition, StoreCondition::Quarantined { .. }), "{:?}", opened.1);
+    assert!(
+        matches!(opened.1.condition, StoreCondition::Quarantined { .. }),
+        "{:?}",
+        opened.1
+    );
     let [_one, mut two] = two([dirs[0].path(), dirs[1].path()], stored, opened, head).await;
     reaches(&two.store, head).await;
-    assert!(two.rebuilt.try_recv().is_ok(), "the quarantine was not reported");
+    assert!(
+        two.rebuilt.try_recv().is_ok(),
+        "the quarantine was not reported"
+    );
 }
 
 #[tokio::test]
@@ -107,7 +152,15 @@ async fn wrong_history_from_peer_is_quarantined_and_reported() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let committed = head_of(&records(0, 30));
     let empty = store(dirs[1].path(), 2, ChainHead::GENESIS).await;
-    let [_one, mut two] = two([dirs[0].path(), dirs[1].path()], records(9, 30), empty, committed).await;
-    tokio::time::timeout(TIMEOUT, two.rebuilt.recv()).await.expect("the quarantine was not reported");
+    let [_one, mut two] = two(
+        [dirs[0].path(), dirs[1].path()],
+        records(9, 30),
+        empty,
+        committed,
+    )
+    .await;
+    tokio::time::timeout(TIMEOUT, two.rebuilt.recv())
+        .await
+        .expect("the quarantine was not reported");
     assert!(two.store.head().await.unwrap().index < committed.index);
 }

@@ -1,7 +1,9 @@
-//! `bench-clients`: measures how long ordinary producers cannot write if they were connected before a fault.
+//! `bench-clients`: measures how long ordinary producers cannot write if they were connected before
+//! a fault.
 //!
-//! `bench-failover` opens new connections, which work as soon as there is a new leader. Real producers may wait much longer.
-//! Each run has a cluster of its own, because a broker is not judged by its high watermarks in the minute after a restart.
+//! `bench-failover` opens new connections, which work as soon as there is a new leader. Real
+//! producers may wait much longer. Each run has a cluster of its own, because a broker is not
+//! judged by its high watermarks in the minute after a restart.
 
 use std::time::Duration;
 
@@ -18,7 +20,9 @@ use crate::folder::Folder;
 use crate::options::DiskKind;
 use crate::trio::{NODE_IDS, Trio};
 use crate::wait::Wait;
-use crate::{BrokerId, Cluster, ClusterOptions, Fault, LabError, Listener, TopicPlan, audit_records};
+use crate::{
+    BrokerId, Cluster, ClusterOptions, Fault, LabError, Listener, TopicPlan, audit_records,
+};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_model::finding::FindingKind;
@@ -93,13 +97,18 @@ impl BrokerFault {
             Self::Slow => "client-delay b1 300ms",
             Self::Kill | Self::KillLarge => "kill b1",
         };
-        text.parse().map_err(|error| LabError::Usage(format!("{text}: {error}")))
+        text.parse()
+            .map_err(|error| LabError::Usage(format!("{text}: {error}")))
     }
 
-    /// Returns how long the nodes see the traffic before the fault. They need three readings of the log ends, and six to know
-    /// that it is steady.
+    /// Returns how long the nodes see the traffic before the fault. They need three readings of the
+    /// log ends, and six to know that it is steady.
     fn lead_time(self) -> Duration {
-        Duration::from_secs(if matches!(self, Self::Clients | Self::KillLarge) { 32 } else { 16 })
+        Duration::from_secs(if matches!(self, Self::Clients | Self::KillLarge) {
+            32
+        } else {
+            16
+        })
     }
 }
 
@@ -133,13 +142,24 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
     let mut results: Results<Measurement> = args.common.open("clients")?;
     if !args.common.report {
         let environment = BenchEnvironment::new(&args.common, Vec::new(), WATCH_TIME)?;
-        let faults = if args.fault.is_empty() { BrokerFault::value_variants() } else { &args.fault };
-        let arms = Arm::value_variants().iter().filter(|arm| args.arm.is_none_or(|only| only == **arm));
-        let runs = arms.flat_map(|arm| faults.iter().map(|fault| (*arm, *fault))).collect();
-        for (arm, fault) in results.unmeasured(runs, |(arm, fault)| key(*arm, *fault, &environment)) {
+        let faults = if args.fault.is_empty() {
+            BrokerFault::value_variants()
+        } else {
+            &args.fault
+        };
+        let arms = Arm::value_variants()
+            .iter()
+            .filter(|arm| args.arm.is_none_or(|only| only == **arm));
+        let runs = arms
+            .flat_map(|arm| faults.iter().map(|fault| (*arm, *fault)))
+            .collect();
+        for (arm, fault) in results.unmeasured(runs, |(arm, fault)| key(*arm, *fault, &environment))
+        {
             match measure(arm, fault, &environment).await {
                 Err(skipped @ LabError::Skipped { .. }) => eprintln!("{fault}: {skipped}"),
-                measured => results.append(measured.inspect(|measured| eprintln!("{measured:?}"))?)?,
+                measured => {
+                    results.append(measured.inspect(|measured| eprintln!("{measured:?}"))?)?
+                }
             }
         }
     }
@@ -150,23 +170,49 @@ fn key(arm: Arm, fault: BrokerFault, environment: &BenchEnvironment) -> String {
     format!("{} {arm:?} {fault:?}", environment.kafka)
 }
 
-async fn measure(arm: Arm, fault: BrokerFault, environment: &BenchEnvironment) -> Result<Measurement, LabError> {
+async fn measure(
+    arm: Arm,
+    fault: BrokerFault,
+    environment: &BenchEnvironment,
+) -> Result<Measurement, LabError> {
     let cluster = start_cluster(fault, environment).await?;
     let java = JavaProducer::start(&cluster, TOPIC, PARTITIONS)?;
     let (brokers, topic) = (cluster.bootstrap(Listener::Clients), TOPIC.to_owned());
-    let options = LoadOptions { brokers, topic, partitions: PARTITIONS, consumed_partitions: 0, records_per_s: 100 };
+    let options = LoadOptions {
+        brokers,
+        topic,
+        partitions: PARTITIONS,
+        consumed_partitions: 0,
+        records_per_s: 100,
+    };
     let mut crowd = JoinSet::new();
-    if let (BrokerFault::CrowdedDisk, Some(address)) = (fault, cluster.broker_address(VICTIM, Listener::Clients)) {
-        (0..16).for_each(|_| drop(crowd.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(TOPIC, 0)))));
+    if let (BrokerFault::CrowdedDisk, Some(address)) =
+        (fault, cluster.broker_address(VICTIM, Listener::Clients))
+    {
+        (0..16).for_each(|_| {
+            drop(crowd.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(TOPIC, 0))))
+        });
     }
     // The folder must outlive the processes that write to it.
     let folder = Folder::make(None, None)?;
-    let trio = if arm == Arm::Tanist { Some(start_trio(&cluster, &folder, environment).await?) } else { None };
-    let ready_at = clock::now() + if trio.is_some() { fault.lead_time() } else { Duration::ZERO };
+    let trio = if arm == Arm::Tanist {
+        Some(start_trio(&cluster, &folder, environment).await?)
+    } else {
+        None
+    };
+    let ready_at = clock::now()
+        + if trio.is_some() {
+            fault.lead_time()
+        } else {
+            Duration::ZERO
+        };
     let load = start_load(options).await?;
     let wait = Wait::begin("the Java producer to write".to_owned(), WARM_UP_TIMEOUT);
     while java.stats(0)?.records < 200 || clock::now() < ready_at {
-        wait.pause(OUTAGE_MIN, || "`java` must be able to compile a source file".to_owned()).await?;
+        wait.pause(OUTAGE_MIN, || {
+            "`java` must be able to compile a source file".to_owned()
+        })
+        .await?;
     }
 
     let conditions = environment.conditions(trio.is_some());
@@ -191,62 +237,118 @@ async fn measure(arm: Arm, fault: BrokerFault, environment: &BenchEnvironment) -
     // Dropping librdkafka can hang while a broker does.
     std::thread::spawn(move || drop(load.stop()));
 
-    let outage = |stats: ClientStats| (stats.silent_for < OUTAGE_MIN).then_some(millis(stats.gap_max));
+    let outage =
+        |stats: ClientStats| (stats.silent_for < OUTAGE_MIN).then_some(millis(stats.gap_max));
     let [librdkafka_ms, java_ms] = stats.map(outage);
     let key = key(arm, fault, environment);
     let (findings, first_plan_ms, needed_approval) = (Vec::new(), None, false);
-    let mut measured =
-        Measurement { key, conditions, arm, fault, librdkafka_ms, java_ms, findings, first_plan_ms, needed_approval };
+    let mut measured = Measurement {
+        key,
+        conditions,
+        arm,
+        fault,
+        librdkafka_ms,
+        java_ms,
+        findings,
+        first_plan_ms,
+        needed_approval,
+    };
     if let Some(trio) = &trio {
         add_decisions(&mut measured, trio, began_wall_ms).await?;
-        eprint!("{}", trio.run_command(NODE_IDS[0], &["audit", "list", "--last", "40"]).await?.stdout);
+        eprint!(
+            "{}",
+            trio.run_command(NODE_IDS[0], &["audit", "list", "--last", "40"])
+                .await?
+                .stdout
+        );
     }
     Ok(measured)
 }
 
-async fn start_cluster(fault: BrokerFault, environment: &BenchEnvironment) -> Result<Cluster, LabError> {
+async fn start_cluster(
+    fault: BrokerFault,
+    environment: &BenchEnvironment,
+) -> Result<Cluster, LabError> {
     let freezes_disk = matches!(fault, BrokerFault::Disk | BrokerFault::CrowdedDisk);
     let cluster = Cluster::start(ClusterOptions {
         kafka: environment.kafka.clone(),
-        disk: if freezes_disk { DiskKind::Freezable } else { DiskKind::Folder },
+        disk: if freezes_disk {
+            DiskKind::Freezable
+        } else {
+            DiskKind::Folder
+        },
         temporary_parent: (!freezes_disk).then(|| "/dev/shm".into()),
         ..ClusterOptions::default()
     })
     .await?;
     if fault == BrokerFault::KillLarge {
-        cluster.create_topic(&TopicPlan::led_by("idle", VICTIM, 2_000, &cluster.brokers())).await?;
+        cluster
+            .create_topic(&TopicPlan::led_by(
+                "idle",
+                VICTIM,
+                2_000,
+                &cluster.brokers(),
+            ))
+            .await?;
     }
     let partitions = usize::try_from(PARTITIONS).unwrap_or_default();
-    cluster.create_topic(&TopicPlan::spread(TOPIC, partitions, &cluster.brokers())).await?;
+    cluster
+        .create_topic(&TopicPlan::spread(TOPIC, partitions, &cluster.brokers()))
+        .await?;
     Ok(cluster)
 }
 
-async fn start_trio(cluster: &Cluster, folder: &Folder, environment: &BenchEnvironment) -> Result<Trio, LabError> {
-    // A process that waits for its disk keeps its connections after SIGKILL, so the command resets them too.
-    let port = cluster.direct_broker_address(VICTIM, Listener::Clients).map_or(0, |address| address.port());
-    let pid = cluster.broker_pid(VICTIM).ok_or_else(|| LabError::Usage(format!("{VICTIM} does not run")))?;
-    let script =
-        format!("test {{broker}} = {} && kill -KILL {pid} && ss -K state established sport = :{port}", VICTIM.0);
-    let options = environment.trio_options().with_setting("isolate.command", &format!("{:?}", ["sh", "-c", &script]));
+async fn start_trio(
+    cluster: &Cluster,
+    folder: &Folder,
+    environment: &BenchEnvironment,
+) -> Result<Trio, LabError> {
+    // A process that waits for its disk keeps its connections after SIGKILL, so the command resets
+    // them too.
+    let port = cluster
+        .direct_broker_address(VICTIM, Listener::Clients)
+        .map_or(0, |address| address.port());
+    let pid = cluster
+        .broker_pid(VICTIM)
+        .ok_or_else(|| LabError::Usage(format!("{VICTIM} does not run")))?;
+    let script = format!(
+        "test {{broker}} = {} && kill -KILL {pid} && ss -K state established sport = :{port}",
+        VICTIM.0
+    );
+    let options = environment
+        .trio_options()
+        .with_setting("isolate.command", &format!("{:?}", ["sh", "-c", &script]));
     let trio = Trio::start(cluster, folder.path(), options).await?;
     trio.await_leader(WARM_UP_TIMEOUT).await?;
-    trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
+    trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT)
+        .await?;
     Ok(trio)
 }
 
-async fn add_decisions(measured: &mut Measurement, trio: &Trio, began_wall_ms: u64) -> Result<(), LabError> {
+async fn add_decisions(
+    measured: &mut Measurement,
+    trio: &Trio,
+    began_wall_ms: u64,
+) -> Result<(), LabError> {
     for entry in audit_records::read_since(trio, NODE_IDS[0], 0).await? {
         match entry.record.body {
-            Body::IncidentOpened(found) | Body::FailedAgain(found) | Body::IncidentReclassified { to: found, .. } => {
+            Body::IncidentOpened(found)
+            | Body::FailedAgain(found)
+            | Body::IncidentReclassified { to: found, .. } => {
                 measured.findings.push((found.broker, found.kind));
             }
             Body::Decided(decision) if measured.first_plan_ms.is_none() => {
-                measured.needed_approval = matches!(decision.verdict, DecidedAction::AwaitApproval { .. });
-                if measured.needed_approval || matches!(decision.verdict, DecidedAction::Act { .. }) {
-                    measured.first_plan_ms = Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
+                measured.needed_approval =
+                    matches!(decision.verdict, DecidedAction::AwaitApproval { .. });
+                if measured.needed_approval || matches!(decision.verdict, DecidedAction::Act { .. })
+                {
+                    measured.first_plan_ms =
+                        Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
                 }
             }
-            Body::Alert { alert } if measured.first_plan_ms.is_none() && offers_demotion(&alert) => {
+            Body::Alert { alert }
+                if measured.first_plan_ms.is_none() && offers_demotion(&alert) =>
+            {
                 measured.needed_approval = true;
                 measured.first_plan_ms = Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
             }
@@ -257,24 +359,55 @@ async fn add_decisions(measured: &mut Measurement, trio: &Trio, began_wall_ms: u
 }
 
 fn offers_demotion(alert: &Notification) -> bool {
-    alert.actions.iter().any(|placed| placed.action.command.starts_with("tanist demote"))
+    alert
+        .actions
+        .iter()
+        .any(|placed| placed.action.command.starts_with("tanist demote"))
 }
 
 fn section(measurements: &[&Measurement]) -> String {
-    let mut table = page::table(["fault of a broker", "Kafka alone", "Tanist", "its plan after", "its findings"]);
+    let mut table = page::table([
+        "fault of a broker",
+        "Kafka alone",
+        "Tanist",
+        "its plan after",
+        "its findings",
+    ]);
     for fault in BrokerFault::value_variants() {
-        let of = |arm: Arm| measurements.iter().find(|run| (run.arm, run.fault) == (arm, *fault));
+        let of = |arm: Arm| {
+            measurements
+                .iter()
+                .find(|run| (run.arm, run.fault) == (arm, *fault))
+        };
         let outages = |arm: Arm| match of(arm) {
-            Some(run) => format!("{} / {}", page::seconds(run.librdkafka_ms), page::seconds(run.java_ms)),
+            Some(run) => format!(
+                "{} / {}",
+                page::seconds(run.librdkafka_ms),
+                page::seconds(run.java_ms)
+            ),
             None => "not measured".to_owned(),
         };
         let plan = of(Arm::Tanist).map(|run| {
-            format!("{}{}", page::seconds(run.first_plan_ms), if run.needed_approval { ", to approve" } else { "" })
+            format!(
+                "{}{}",
+                page::seconds(run.first_plan_ms),
+                if run.needed_approval {
+                    ", to approve"
+                } else {
+                    ""
+                }
+            )
         });
         let findings = of(Arm::Tanist)
             .into_iter()
             .flat_map(|run| &run.findings)
-            .map(|(broker, kind)| if *broker == VICTIM { kind.to_string() } else { format!("{kind} of {broker}") });
+            .map(|(broker, kind)| {
+                if *broker == VICTIM {
+                    kind.to_string()
+                } else {
+                    format!("{kind} of {broker}")
+                }
+            });
         let findings = findings.collect::<Vec<_>>().join(", ");
         table.add_row([
             fault.to_string(),

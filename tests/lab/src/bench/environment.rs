@@ -32,9 +32,16 @@ pub(super) struct BenchEnvironment {
 
 impl BenchEnvironment {
     /// Finds the `tanist` program. Warns if it is not a release build.
-    pub(super) fn new(args: &BenchArgs, settings: Vec<String>, watch_time: Duration) -> Result<Self, LabError> {
+    pub(super) fn new(
+        args: &BenchArgs,
+        settings: Vec<String>,
+        watch_time: Duration,
+    ) -> Result<Self, LabError> {
         let own = std::env::current_exe().map_err(LabError::file("find", "this program"))?;
-        let program = args.program.clone().unwrap_or_else(|| own.with_file_name("tanist"));
+        let program = args
+            .program
+            .clone()
+            .unwrap_or_else(|| own.with_file_name("tanist"));
         if !program.is_file() {
             let shown = program.display();
             return Err(LabError::Usage(format!(
@@ -43,15 +50,29 @@ impl BenchEnvironment {
         }
         let build = build_type(&program);
         if build != "release" {
-            eprintln!("tanist-lab: {} is not a release build; the results will be marked", program.display());
+            eprintln!(
+                "tanist-lab: {} is not a release build; the results will be marked",
+                program.display()
+            );
         }
-        Ok(Self { program, kafka: args.kafka.clone(), settings, build, watch_time })
+        Ok(Self {
+            program,
+            kafka: args.kafka.clone(),
+            settings,
+            build,
+            watch_time,
+        })
     }
 
-    /// Returns Tanist's default settings, except for mode `auto`. The short times of tests would distort the results.
+    /// Returns Tanist's default settings, except for mode `auto`. The short times of tests would
+    /// distort the results.
     pub(super) fn trio_options(&self) -> TrioOptions {
-        TrioOptions { program: self.program.clone(), settings: Vec::new(), cluster_id: None }
-            .with_setting("act.mode", "\"auto\"")
+        TrioOptions {
+            program: self.program.clone(),
+            settings: Vec::new(),
+            cluster_id: None,
+        }
+        .with_setting("act.mode", "\"auto\"")
     }
 
     pub(super) fn conditions(&self, has_trio: bool) -> RunConditions {
@@ -67,22 +88,36 @@ impl BenchEnvironment {
 /// Starts a steady load and waits until its first records are acknowledged.
 pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabError> {
     let starting = task::spawn_blocking(move || SteadyLoad::start(&options)).await;
-    let load = starting.map_err(|error| LabError::Usage(format!("the load did not start: {error}")))??;
-    let wait = Wait::begin(format!("{WARM_UP_RECORDS} records to be acknowledged"), WARM_UP_TIMEOUT);
+    let load =
+        starting.map_err(|error| LabError::Usage(format!("the load did not start: {error}")))??;
+    let wait = Wait::begin(
+        format!("{WARM_UP_RECORDS} records to be acknowledged"),
+        WARM_UP_TIMEOUT,
+    );
     while load.acknowledged_count() < WARM_UP_RECORDS {
-        wait.pause(POLL_INTERVAL, || format!("{} so far", load.acknowledged_count())).await?;
+        wait.pause(POLL_INTERVAL, || {
+            format!("{} so far", load.acknowledged_count())
+        })
+        .await?;
     }
     Ok(load)
 }
 
 fn load_average() -> Option<String> {
-    fs::read_to_string("/proc/loadavg").ok()?.split(' ').next().map(str::to_owned)
+    fs::read_to_string("/proc/loadavg")
+        .ok()?
+        .split(' ')
+        .next()
+        .map(str::to_owned)
 }
 
 /// Returns the folder that contains a program: `release` or `debug`.
 fn build_type(program: &Path) -> String {
     let folder = program.parent().and_then(|folder| folder.file_name());
-    folder.map_or_else(|| "unknown".to_owned(), |name| name.to_string_lossy().into_owned())
+    folder.map_or_else(
+        || "unknown".to_owned(),
+        |name| name.to_string_lossy().into_owned(),
+    )
 }
 
 pub(super) fn millis(span: Duration) -> u64 {

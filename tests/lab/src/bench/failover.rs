@@ -1,7 +1,8 @@
-//! `bench-failover`: measures how long producers cannot write after a leader fails, with Kafka alone and with Tanist.
+//! `bench-failover`: measures how long producers cannot write after a leader fails, with Kafka
+//! alone and with Tanist.
 //!
-//! Each run has a new trio, so that no incident of an earlier run affects it. Several runs share a cluster, which is
-//! restored after each run.
+//! Each run has a new trio, so that no incident of an earlier run affects it. Several runs share a
+//! cluster, which is restored after each run.
 
 mod measurement;
 mod planned_run;
@@ -57,7 +58,19 @@ pub struct FailoverArgs {
     common: BenchArgs,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize, strum::Display)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    ValueEnum,
+    Serialize,
+    Deserialize,
+    strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 enum Arm {
@@ -71,10 +84,15 @@ enum Arm {
 
 impl Arm {
     fn kafka_timeouts(self) -> KafkaTimeouts {
-        if self == Self::Tuned { KafkaTimeouts::Tuned } else { KafkaTimeouts::Stock }
+        if self == Self::Tuned {
+            KafkaTimeouts::Tuned
+        } else {
+            KafkaTimeouts::Stock
+        }
     }
 
-    /// With 2,000 partitions, a run takes minutes. The shorter session timeout makes no other difference there.
+    /// With 2,000 partitions, a run takes minutes. The shorter session timeout makes no other
+    /// difference there.
     fn is_measured_with(self, partitions: i32) -> bool {
         self != Self::Tuned || partitions < MANY_PARTITIONS
     }
@@ -103,36 +121,56 @@ const MANY_PARTITIONS: i32 = 2_000;
 
 const STORED_RESULTS: &str = include_str!("../../../../benches/results/failover.ndjson");
 
-/// Returns how long Kafka alone refuses acks=all after the leader of this many partitions was killed: the median of the
-/// results in the repository. Returns `None` if there are no results, or if Kafka did not recover.
+/// Returns how long Kafka alone refuses acks=all after the leader of this many partitions was
+/// killed: the median of the results in the repository. Returns `None` if there are no results, or
+/// if Kafka did not recover.
 pub(crate) fn kafka_baseline(partitions: i32) -> Option<Duration> {
     let stored = results::parse::<FailoverMeasurement>(STORED_RESULTS).ok()?;
     let stock = |run: &&FailoverMeasurement| {
-        (run.arm, run.fault, run.partitions, run.conditions.kafka.as_str(), run.settings.is_empty())
-            == (Arm::Stock, LeaderFault::Kill, partitions, KAFKA_DEFAULT, true)
+        (
+            run.arm,
+            run.fault,
+            run.partitions,
+            run.conditions.kafka.as_str(),
+            run.settings.is_empty(),
+        ) == (
+            Arm::Stock,
+            LeaderFault::Kill,
+            partitions,
+            KAFKA_DEFAULT,
+            true,
+        )
     };
-    report::Spread::of(stored.values().filter(stock).map(|run| run.all_worst_ms))?.median.map(Duration::from_millis)
+    report::Spread::of(stored.values().filter(stock).map(|run| run.all_worst_ms))?
+        .median
+        .map(Duration::from_millis)
 }
 
 pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
     let mut results: Results<FailoverMeasurement> = args.common.open("failover")?;
     if !args.common.report {
         let environment = BenchEnvironment::new(&args.common, args.settings.clone(), args.watch)?;
-        let todo =
-            results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.common.kafka, &args.settings));
+        let todo = results.unmeasured(planned_runs(&args), |planned_run| {
+            planned_run.key(&args.common.kafka, &args.settings)
+        });
         let total = todo.len();
         let mut previous: Option<Testbed> = None;
-        for (done, planned_run) in
-            group_by_requirements(todo).into_iter().take(args.at_most.unwrap_or(usize::MAX)).enumerate()
+        for (done, planned_run) in group_by_requirements(todo)
+            .into_iter()
+            .take(args.at_most.unwrap_or(usize::MAX))
+            .enumerate()
         {
             let mut testbed = match previous.take() {
                 Some(testbed)
-                    if testbed.requirements == planned_run.requirements() && testbed.runs <= RUNS_PER_CLUSTER =>
+                    if testbed.requirements == planned_run.requirements()
+                        && testbed.runs <= RUNS_PER_CLUSTER =>
                 {
                     testbed
                 }
                 Some(_) | None => {
-                    let testbed = Testbed::start(planned_run.requirements(), &environment, &args.data_in).await?;
+                    let testbed =
+                        Testbed::start(planned_run.requirements(), &environment, &args.data_in)
+                            .await?;
                     warm_up(testbed, planned_run, &environment).await?
                 }
             };
@@ -146,19 +184,30 @@ pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
     args.common.write("failover", &results, report::section)
 }
 
-/// Runs one fault without storing the result. The first runs on a new cluster take 0.1 to 0.6 s longer, because its
-/// JVMs are not warm.
-async fn warm_up(mut testbed: Testbed, first: PlannedRun, environment: &BenchEnvironment) -> Result<Testbed, LabError> {
-    let planned_run = PlannedRun { arm: Arm::Stock, fault: LeaderFault::Kill, run: 0, ..first };
+/// Runs one fault without storing the result. The first runs on a new cluster take 0.1 to 0.6 s
+/// longer, because its JVMs are not warm.
+async fn warm_up(
+    mut testbed: Testbed,
+    first: PlannedRun,
+    environment: &BenchEnvironment,
+) -> Result<Testbed, LabError> {
+    let planned_run = PlannedRun {
+        arm: Arm::Stock,
+        fault: LeaderFault::Kill,
+        run: 0,
+        ..first
+    };
     planned_run.measure(&testbed, environment).await?;
     testbed.restore(&planned_run.fault_on_leader()).await?;
     Ok(testbed)
 }
 
-/// Runs on one cluster after its warm-up. Few, so that runs that are close in the order are also close in time.
+/// Runs on one cluster after its warm-up. Few, so that runs that are close in the order are also
+/// close in time.
 const RUNS_PER_CLUSTER: u32 = 10;
 
-/// Groups runs that can share a cluster, up to `RUNS_PER_CLUSTER` at a time. Otherwise keeps the order.
+/// Groups runs that can share a cluster, up to `RUNS_PER_CLUSTER` at a time. Otherwise keeps the
+/// order.
 fn group_by_requirements(mut remaining: Vec<PlannedRun>) -> Vec<PlannedRun> {
     let mut order = Vec::new();
     while let Some(requirements) = remaining.first().map(PlannedRun::requirements) {
@@ -174,21 +223,38 @@ fn group_by_requirements(mut remaining: Vec<PlannedRun>) -> Vec<PlannedRun> {
     order
 }
 
-/// Returns all selected runs in a random order, so that a busy minute does not affect all runs of one kind. The order
-/// depends only on the seed.
+/// Returns all selected runs in a random order, so that a busy minute does not affect all runs of
+/// one kind. The order depends only on the seed.
 fn planned_runs(args: &FailoverArgs) -> Vec<PlannedRun> {
     let mut runs = BTreeSet::new();
     for arm in args.arm.iter().copied() {
         for fault in args.fault.iter().copied() {
-            for partitions in args.partitions.iter().copied().filter(|partitions| arm.is_measured_with(*partitions)) {
-                let n = args.n.unwrap_or(if partitions < MANY_PARTITIONS { 10 } else { 3 });
-                runs.extend((1..=n).map(|run| PlannedRun { arm, fault, partitions, run }));
+            for partitions in args
+                .partitions
+                .iter()
+                .copied()
+                .filter(|partitions| arm.is_measured_with(*partitions))
+            {
+                let n = args
+                    .n
+                    .unwrap_or(if partitions < MANY_PARTITIONS { 10 } else { 3 });
+                runs.extend((1..=n).map(|run| PlannedRun {
+                    arm,
+                    fault,
+                    partitions,
+                    run,
+                }));
             }
         }
     }
     let mut runs: Vec<PlannedRun> = runs.into_iter().collect();
     runs.sort_by_key(|planned_run| {
-        Sha256::digest(format!("{} {}", args.seed, planned_run.key(&args.common.kafka, &[]))).to_vec()
+        Sha256::digest(format!(
+            "{} {}",
+            args.seed,
+            planned_run.key(&args.common.kafka, &[])
+        ))
+        .to_vec()
     });
     runs
 }
@@ -207,7 +273,10 @@ mod tests {
 
     fn keys(line: &str) -> Vec<String> {
         let args = Words::parse_from(line.split(' ')).args;
-        planned_runs(&args).iter().map(|cell| cell.key("4.3.1", &[])).collect()
+        planned_runs(&args)
+            .iter()
+            .map(|cell| cell.key("4.3.1", &[]))
+            .collect()
     }
 
     #[test]
@@ -226,16 +295,31 @@ mod tests {
     #[test]
     fn runs_that_share_a_cluster_are_grouped_and_none_is_lost() {
         let args = Words::parse_from(["bench"]).args;
-        let (plain, order) = (planned_runs(&args), group_by_requirements(planned_runs(&args)));
-        assert_eq!(plain.iter().collect::<BTreeSet<_>>(), order.iter().collect::<BTreeSet<_>>());
+        let (plain, order) = (
+            planned_runs(&args),
+            group_by_requirements(planned_runs(&args)),
+        );
+        assert_eq!(
+            plain.iter().collect::<BTreeSet<_>>(),
+            order.iter().collect::<BTreeSet<_>>()
+        );
         assert_eq!(plain.len(), order.len());
         let share = usize::try_from(RUNS_PER_CLUSTER).unwrap();
-        let starts = 1 + order.windows(2).filter(|pair| pair[0].requirements() != pair[1].requirements()).count();
+        let starts = 1 + order
+            .windows(2)
+            .filter(|pair| pair[0].requirements() != pair[1].requirements())
+            .count();
         let shared = order
             .chunks(share)
-            .filter(|runs| runs.iter().all(|run| run.requirements() == runs[0].requirements()))
+            .filter(|runs| {
+                runs.iter()
+                    .all(|run| run.requirements() == runs[0].requirements())
+            })
             .count();
-        assert!(order.len() / share * 9 / 10 <= shared && starts <= order.len() / share + 2, "{shared} {starts}");
+        assert!(
+            order.len() / share * 9 / 10 <= shared && starts <= order.len() / share + 2,
+            "{shared} {starts}"
+        );
     }
 
     #[test]

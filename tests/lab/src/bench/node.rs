@@ -1,4 +1,5 @@
-//! `bench-node`: measures how much memory, CPU time and requests each Tanist node needs while the cluster is healthy.
+//! `bench-node`: measures how much memory, CPU time and requests each Tanist node needs while the
+//! cluster is healthy.
 //!
 //! The lab's proxies count the requests, so the result does not depend on Tanist's own metrics.
 
@@ -36,7 +37,9 @@ pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.common.open("node")?;
     if !args.common.report {
         let environment = BenchEnvironment::new(&args.common, Vec::new(), args.watch)?;
-        let todo = results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.common.kafka));
+        let todo = results.unmeasured(planned_runs(&args), |planned_run| {
+            planned_run.key(&args.common.kafka)
+        });
         let total = todo.len();
         for (done, planned_run) in todo.into_iter().enumerate() {
             let measurement = planned_run.measure(&environment).await?;
@@ -48,6 +51,11 @@ pub async fn run(args: NodeArgs) -> Result<(), LabError> {
 }
 
 fn planned_runs(args: &NodeArgs) -> Vec<PlannedRun> {
-    let sizes = |run| args.partitions.iter().map(move |partitions| PlannedRun { partitions: *partitions, run });
+    let sizes = |run| {
+        args.partitions.iter().map(move |partitions| PlannedRun {
+            partitions: *partitions,
+            run,
+        })
+    };
     (1..=args.n).flat_map(sizes).collect()
 }

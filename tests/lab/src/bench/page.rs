@@ -22,7 +22,10 @@ pub(super) fn write(page: &Path, name: &str, section: &str) -> Result<(), LabErr
 }
 
 fn markers(name: &str) -> (String, String) {
-    (format!("<!-- {name}: written by tanist-lab bench-{name} -->"), format!("<!-- end of {name} -->"))
+    (
+        format!("<!-- {name}: written by tanist-lab bench-{name} -->"),
+        format!("<!-- end of {name} -->"),
+    )
 }
 
 fn replace_section(page: &str, name: &str, section: &str) -> Option<String> {
@@ -40,25 +43,39 @@ pub(super) fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {
 }
 
 pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String {
-    let runs: Vec<&RunConditions> = measurements.iter().map(|measurement| measurement.conditions()).collect();
+    let runs: Vec<&RunConditions> = measurements
+        .iter()
+        .map(|measurement| measurement.conditions())
+        .collect();
     let list = |mut values: Vec<String>| {
         values.sort();
         values.dedup();
-        if values.is_empty() { "-".to_owned() } else { values.join(", ") }
+        if values.is_empty() {
+            "-".to_owned()
+        } else {
+            values.join(", ")
+        }
     };
     let kafka = list(runs.iter().map(|run| run.kafka.clone()).collect());
     let cores = list(runs.iter().map(|run| run.cores.to_string()).collect());
-    let builds = list(runs.iter().filter_map(|run| run.tanist_build.clone()).collect());
+    let builds = list(
+        runs.iter()
+            .filter_map(|run| run.tanist_build.clone())
+            .collect(),
+    );
     let load = load_range(measurements);
     format!(
-        "{} runs. Kafka {kafka}; cores: {cores}; load average in the minute before a run: {load}; build of Tanist: {builds}.",
+        "{} runs. Kafka {kafka}; cores: {cores}; load average in the minute before a run: \
+         {load}; build of Tanist: {builds}.",
         runs.len()
     )
 }
 
 pub(super) fn load_range<F: Measurement>(measurements: &[&F]) -> String {
-    let mut loads: Vec<&str> =
-        measurements.iter().filter_map(|measurement| measurement.conditions().load_before.as_deref()).collect();
+    let mut loads: Vec<&str> = measurements
+        .iter()
+        .filter_map(|measurement| measurement.conditions().load_before.as_deref())
+        .collect();
     // All numbers have two decimals, so a longer text is a larger number.
     loads.sort_by_key(|load| (load.len(), *load));
     match (loads.first(), loads.last()) {
@@ -77,7 +94,10 @@ pub(super) fn median_and_max<T: Ord + Copy>(values: impl Iterator<Item = T>) -> 
 
 /// Formats milliseconds as seconds. `None` means never.
 pub(super) fn seconds(ms: Option<u64>) -> String {
-    ms.map_or_else(|| "never".to_owned(), |ms| format!("{}.{:02} s", ms / 1_000, ms % 1_000 / 10))
+    ms.map_or_else(
+        || "never".to_owned(),
+        |ms| format!("{}.{:02} s", ms / 1_000, ms % 1_000 / 10),
+    )
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Stores the result of each run at once as a line of JSON. A stopped benchmark can therefore continue later.
+//! Stores the result of each run at once as a line of JSON. A stopped benchmark can therefore
+//! continue later.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -64,12 +65,18 @@ impl BenchArgs {
     ) -> Result<(), LabError> {
         page::write(&self.page, name, &section(&results.all()))?;
         let (page, file) = (self.page.display(), self.results_file(name));
-        println!("{page}: updated the table from {} runs in {}", results.all().len(), file.display());
+        println!(
+            "{page}: updated the table from {} runs in {}",
+            results.all().len(),
+            file.display()
+        );
         Ok(())
     }
 
     fn results_file(&self, name: &str) -> PathBuf {
-        self.results.clone().unwrap_or_else(|| PathBuf::from(format!("benches/results/{name}.ndjson")))
+        self.results
+            .clone()
+            .unwrap_or_else(|| PathBuf::from(format!("benches/results/{name}.ndjson")))
     }
 }
 
@@ -81,23 +88,36 @@ pub(super) struct Results<F> {
 
 impl<F: Measurement> Results<F> {
     fn open(path: &Path) -> Result<Self, LabError> {
-        if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
+        if let Some(folder) = path
+            .parent()
+            .filter(|folder| !folder.as_os_str().is_empty())
+        {
             fs::create_dir_all(folder).map_err(LabError::file("make", folder))?;
         }
-        let stored =
-            if path.exists() { fs::read_to_string(path).map_err(LabError::file("read", path))? } else { String::new() };
+        let stored = if path.exists() {
+            fs::read_to_string(path).map_err(LabError::file("read", path))?
+        } else {
+            String::new()
+        };
         let measurements = parse(&stored).map_err(|(line, error)| {
             LabError::Usage(format!(
                 "{}:{line}: {error}; correct the line or choose another file with --results",
                 path.display()
             ))
         })?;
-        let file = File::options().create(true).append(true).open(path).map_err(LabError::file("open", path))?;
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .map_err(LabError::file("open", path))?;
         Ok(Self { measurements, file })
     }
 
     pub(super) fn unmeasured<C>(&self, cells: Vec<C>, key: impl Fn(&C) -> String) -> Vec<C> {
-        cells.into_iter().filter(|cell| !self.measurements.contains_key(&key(cell))).collect()
+        cells
+            .into_iter()
+            .filter(|cell| !self.measurements.contains_key(&key(cell)))
+            .collect()
     }
 
     fn all(&self) -> Vec<&F> {
@@ -105,17 +125,21 @@ impl<F: Measurement> Results<F> {
     }
 
     pub(super) fn append(&mut self, measurement: F) -> Result<(), LabError> {
-        let line = serde_json::to_string(&measurement).map_err(|error| LabError::Usage(error.to_string()))?;
+        let line = serde_json::to_string(&measurement)
+            .map_err(|error| LabError::Usage(error.to_string()))?;
         writeln!(self.file, "{line}")
             .and_then(|()| self.file.sync_data())
             .map_err(LabError::file("write", "the results file"))?;
-        self.measurements.insert(measurement.key().to_owned(), measurement);
+        self.measurements
+            .insert(measurement.key().to_owned(), measurement);
         Ok(())
     }
 }
 
 /// Parses the lines of a results file. An error contains the number of the line.
-pub(super) fn parse<F: Measurement>(text: &str) -> Result<BTreeMap<String, F>, (usize, serde_json::Error)> {
+pub(super) fn parse<F: Measurement>(
+    text: &str,
+) -> Result<BTreeMap<String, F>, (usize, serde_json::Error)> {
     let mut measurements = BTreeMap::new();
     for (number, line) in text.lines().enumerate() {
         let measurement: F = serde_json::from_str(line).map_err(|error| (number + 1, error))?;
@@ -144,7 +168,9 @@ mod tests {
     }
 
     fn run(key: &str) -> Run {
-        Run { key: key.to_owned() }
+        Run {
+            key: key.to_owned(),
+        }
     }
 
     #[test]
@@ -152,7 +178,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("new/results.ndjson");
         let cells = || vec!["a", "b", "c"];
-        let missing = |results: &Results<Run>| results.unmeasured(cells(), |cell| (*cell).to_owned());
+        let missing =
+            |results: &Results<Run>| results.unmeasured(cells(), |cell| (*cell).to_owned());
         let mut first = Results::open(&file).unwrap();
         assert_eq!(missing(&first), cells());
         first.append(run("b")).unwrap();
@@ -163,7 +190,10 @@ mod tests {
         second.append(run("a")).unwrap();
         second.append(run("c")).unwrap();
         let third = Results::<Run>::open(&file).unwrap();
-        assert_eq!((missing(&third), third.all()), (Vec::new(), vec![&run("a"), &run("b"), &run("c")]));
+        assert_eq!(
+            (missing(&third), third.all()),
+            (Vec::new(), vec![&run("a"), &run("b"), &run("c")])
+        );
     }
 
     #[test]
@@ -172,6 +202,9 @@ mod tests {
         let file = folder.path().join("results.ndjson");
         fs::write(&file, "{\"key\":\"a\"}\nnonsense\n").unwrap();
         let error = Results::<Run>::open(&file).unwrap_err().to_string();
-        assert!(error.contains("results.ndjson:2:") && error.contains("--results"), "{error}");
+        assert!(
+            error.contains("results.ndjson:2:") && error.contains("--results"),
+            "{error}"
+        );
     }
 }

@@ -21,12 +21,28 @@ impl ClientStats {
     pub(super) fn new(mut latencies: Vec<Duration>, gaps: AckGaps, now: Instant) -> Self {
         latencies.sort_unstable();
         let at = |percent: usize| {
-            let index = latencies.len().saturating_mul(percent).div_ceil(100).saturating_sub(1);
+            let index = latencies
+                .len()
+                .saturating_mul(percent)
+                .div_ceil(100)
+                .saturating_sub(1);
             latencies.get(index).copied().unwrap_or_default()
         };
-        let silent_for = gaps.last.values().min().map(|last| now.saturating_duration_since(*last)).unwrap_or_default();
+        let silent_for = gaps
+            .last
+            .values()
+            .min()
+            .map(|last| now.saturating_duration_since(*last))
+            .unwrap_or_default();
         let gap = gaps.finish(now).into_values().max().unwrap_or_default();
-        Self { records: latencies.len(), p50: at(50), p99: at(99), max: at(100), gap_max: gap, silent_for }
+        Self {
+            records: latencies.len(),
+            p50: at(50),
+            p99: at(99),
+            max: at(100),
+            gap_max: gap,
+            silent_for,
+        }
     }
 }
 
@@ -50,7 +66,8 @@ impl AckGaps {
         self.longest.clear();
     }
 
-    /// Includes the time since the last acknowledgement, because a partition may still be unavailable.
+    /// Includes the time since the last acknowledgement, because a partition may still be
+    /// unavailable.
     pub(super) fn finish(mut self, at: Instant) -> BTreeMap<i32, Duration> {
         for partition in self.last.keys().copied().collect::<Vec<_>>() {
             self.record(partition, at);
@@ -74,8 +91,18 @@ mod tests {
         let stats = ClientStats::new(latencies, gaps, now);
         assert_eq!(
             stats,
-            ClientStats { records: 200, p50: ms(100), p99: ms(198), max: ms(200), gap_max: ms(9), silent_for: ms(7) }
+            ClientStats {
+                records: 200,
+                p50: ms(100),
+                p99: ms(198),
+                max: ms(200),
+                gap_max: ms(9),
+                silent_for: ms(7)
+            }
         );
-        assert_eq!(ClientStats::new(Vec::new(), AckGaps::default(), now), ClientStats::default());
+        assert_eq!(
+            ClientStats::new(Vec::new(), AckGaps::default(), now),
+            ClientStats::default()
+        );
     }
 }

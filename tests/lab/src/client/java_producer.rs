@@ -19,32 +19,62 @@ pub(crate) struct JavaProducer {
 
 impl JavaProducer {
     pub(crate) fn start(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self, LabError> {
-        let (source, log) = (cluster.folder().join("SteadyProducer.java"), cluster.folder().join("java-producer.log"));
-        fs::write(&source, include_str!("../kafka/SteadyProducer.java")).map_err(LabError::file("write", &source))?;
-        let brokers: Vec<String> = cluster.bootstrap(Listener::Clients).iter().map(ToString::to_string).collect();
-        let mut program: Vec<String> = ["java", "-Xmx200m"].into_iter().chain(JVM_OPTIONS).map(str::to_owned).collect();
+        let (source, log) = (
+            cluster.folder().join("SteadyProducer.java"),
+            cluster.folder().join("java-producer.log"),
+        );
+        fs::write(&source, include_str!("../kafka/SteadyProducer.java"))
+            .map_err(LabError::file("write", &source))?;
+        let brokers: Vec<String> = cluster
+            .bootstrap(Listener::Clients)
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let mut program: Vec<String> = ["java", "-Xmx200m"]
+            .into_iter()
+            .chain(JVM_OPTIONS)
+            .map(str::to_owned)
+            .collect();
         program.extend(cluster.jars.java_arguments());
-        program.extend([source.display().to_string(), brokers.join(","), topic.to_owned(), partitions.to_string()]);
-        Ok(Self { _process: cluster.spawner.spawn("the Java producer", &program, &log)?, log })
+        program.extend([
+            source.display().to_string(),
+            brokers.join(","),
+            topic.to_owned(),
+            partitions.to_string(),
+        ]);
+        Ok(Self {
+            _process: cluster.spawner.spawn("the Java producer", &program, &log)?,
+            log,
+        })
     }
 
-    /// Returns the gaps that have ended after this time, or still last. The latencies are not measured.
+    /// Returns the gaps that have ended after this time, or still last. The latencies are not
+    /// measured.
     pub(crate) fn stats(&self, since_wall_ms: u64) -> Result<ClientStats, LabError> {
         let printed = fs::read_to_string(&self.log).map_err(LabError::file("read", &self.log))?;
         let (now, now_wall_ms) = (clock::now(), clock::wall_ms());
         let parse = |line: &str| -> Option<(i32, u64)> {
-            let (partition, wall_ms) = line.strip_prefix("acknowledged ")?.strip_suffix('\n')?.split_once(' ')?;
+            let (partition, wall_ms) = line
+                .strip_prefix("acknowledged ")?
+                .strip_suffix('\n')?
+                .split_once(' ')?;
             partition.parse().ok().zip(wall_ms.parse().ok())
         };
         let (mut gaps, mut records) = (AckGaps::default(), 0);
         for (partition, wall_ms) in printed.split_inclusive('\n').filter_map(parse) {
-            gaps.record(partition, now - Duration::from_millis(now_wall_ms.saturating_sub(wall_ms)));
+            gaps.record(
+                partition,
+                now - Duration::from_millis(now_wall_ms.saturating_sub(wall_ms)),
+            );
             if wall_ms < since_wall_ms {
                 gaps.reset();
             } else {
                 records += 1;
             }
         }
-        Ok(ClientStats { records, ..ClientStats::new(Vec::new(), gaps, now) })
+        Ok(ClientStats {
+            records,
+            ..ClientStats::new(Vec::new(), gaps, now)
+        })
     }
 }

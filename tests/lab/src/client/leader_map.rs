@@ -36,23 +36,32 @@ impl LeaderMap {
         let before = self.clone();
         for broker in &answer.brokers {
             if let Ok(ip) = broker.endpoint.host.parse() {
-                self.addresses.insert(broker.id, SocketAddr::new(ip, broker.endpoint.port));
+                self.addresses
+                    .insert(broker.id, SocketAddr::new(ip, broker.endpoint.port));
             }
         }
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             // Kafka reports no epoch for a partition without a leader. Keep the last known leader.
-            let Some(epoch) = partition.leader_epoch else { continue };
+            let Some(epoch) = partition.leader_epoch else {
+                continue;
+            };
             let known = self.leaders.get(&partition.index);
             if known.is_none_or(|known| known.epoch < epoch) {
-                self.leaders.insert(partition.index, PartitionLeader { epoch, leader: partition.leader });
+                self.leaders.insert(
+                    partition.index,
+                    PartitionLeader {
+                        epoch,
+                        leader: partition.leader,
+                    },
+                );
             }
         }
         before != *self
     }
 }
 
-/// Polls all brokers at this interval until the returned tasks are dropped. The brokers are polled at different times,
-/// so that a change is noticed sooner.
+/// Polls all brokers at this interval until the returned tasks are dropped. The brokers are polled
+/// at different times, so that a change is noticed sooner.
 pub(super) fn watch_leaders(
     brokers: &[SocketAddr],
     topic: &str,
@@ -62,13 +71,23 @@ pub(super) fn watch_leaders(
     let mut tasks = JoinSet::new();
     let count = u32::try_from(brokers.len()).unwrap_or(1).max(1);
     for (broker, index) in brokers.iter().zip(0_u32..) {
-        let delay = every.saturating_mul(index).checked_div(count).unwrap_or_default();
-        tasks.spawn(poll_broker(*broker, topic.to_owned(), delay, every, updates.clone()));
+        let delay = every
+            .saturating_mul(index)
+            .checked_div(count)
+            .unwrap_or_default();
+        tasks.spawn(poll_broker(
+            *broker,
+            topic.to_owned(),
+            delay,
+            every,
+            updates.clone(),
+        ));
     }
     (map, tasks)
 }
 
-/// A healthy broker answers within milliseconds, or within some tens of milliseconds for 500 partitions under load.
+/// A healthy broker answers within milliseconds, or within some tens of milliseconds for 500
+/// partitions under load.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn poll_broker(
@@ -87,7 +106,9 @@ async fn poll_broker(
             None => admin::connect(broker).await.ok(),
         };
         if let Some(connection) = connection
-            && let Ok(answer) = connection.topology(TopicFilter::Named(&names), ANSWER_TIMEOUT).await
+            && let Ok(answer) = connection
+                .topology(TopicFilter::Named(&names), ANSWER_TIMEOUT)
+                .await
         {
             updates.send_if_modified(|map| map.update(&answer.body));
             open = Some(connection);

@@ -1,7 +1,7 @@
 //! Checks that no acknowledged record was lost, by reading every partition to its end.
 //!
-//! If records are missing, all replicas are read, including followers (KIP-392). The report then shows whether a
-//! replica lost the records or the wrong replica became leader.
+//! If records are missing, all replicas are read, including followers (KIP-392). The report then
+//! shows whether a replica lost the records or the wrong replica became leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -36,7 +36,8 @@ struct ReplicaLog {
     high_watermark: Option<i64>,
     /// First offset, next offset and leader epoch of each batch.
     batches: Vec<(i64, i64, i32)>,
-    /// All offsets of each record ID. If a producer misses an acknowledgement, it may write the record twice.
+    /// All offsets of each record ID. If a producer misses an acknowledgement, it may write the
+    /// record twice.
     ids: BTreeMap<u64, BTreeSet<i64>>,
 }
 
@@ -44,8 +45,8 @@ const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const BATCHES_SHOWN: usize = 6;
 
-/// Reads every partition of `topic` from its leader and returns which acknowledged records are missing. Heal all faults
-/// first.
+/// Reads every partition of `topic` from its leader and returns which acknowledged records are
+/// missing. Heal all faults first.
 pub async fn final_read(
     cluster: &Cluster,
     topic: &str,
@@ -64,7 +65,9 @@ pub async fn final_read(
         read += replica_log.ids.len();
         let missing: Vec<(u64, RecordLocation)> = acknowledged
             .iter()
-            .filter(|(id, location)| location.partition == partition.index && !replica_log.contains(**id, **location))
+            .filter(|(id, location)| {
+                location.partition == partition.index && !replica_log.contains(**id, **location)
+            })
             .map(|(id, location)| (*id, *location))
             .collect();
         if !missing.is_empty() {
@@ -73,19 +76,34 @@ pub async fn final_read(
         lost.extend(missing.into_iter().map(|(id, _)| id));
     }
     lost.sort_unstable();
-    Ok(FinalRead { read, lost, replica_report })
+    Ok(FinalRead {
+        read,
+        lost,
+        replica_report,
+    })
 }
 
 impl ReplicaLog {
     fn contains(&self, id: u64, location: RecordLocation) -> bool {
-        self.ids.get(&id).is_some_and(|at| location.offset.is_none_or(|offset| at.contains(&offset)))
+        self.ids
+            .get(&id)
+            .is_some_and(|at| location.offset.is_none_or(|offset| at.contains(&offset)))
     }
 }
 
 impl fmt::Display for ReplicaLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { log_start, high_watermark, batches, ids } = self;
-        write!(f, "log start {log_start:?}, high watermark {high_watermark:?}, {} ids", ids.len())?;
+        let Self {
+            log_start,
+            high_watermark,
+            batches,
+            ids,
+        } = self;
+        write!(
+            f,
+            "log start {log_start:?}, high watermark {high_watermark:?}, {} ids",
+            ids.len()
+        )?;
         for (base, next, epoch) in batches.iter().take(BATCHES_SHOWN) {
             write!(f, "; {base}..{next} of epoch {epoch}")?;
         }
@@ -114,7 +132,10 @@ async fn describe_replicas(
     for replica in partition.replicas.iter().copied().collect::<BTreeSet<_>>() {
         let state = match read_replica(cluster, topic, partition.index, replica).await {
             Ok(replica_log) => {
-                let held: Vec<_> = missing.iter().filter_map(|(id, _)| Some((*id, replica_log.ids.get(id)?))).collect();
+                let held: Vec<_> = missing
+                    .iter()
+                    .filter_map(|(id, _)| Some((*id, replica_log.ids.get(id)?)))
+                    .collect();
                 format!("{replica_log}; missing records found here (ID, offset): {held:?}")
             }
             Err(error) => error_chain(&error),
@@ -131,17 +152,28 @@ async fn read_replica(
     broker: i32,
 ) -> Result<ReplicaLog, LabError> {
     let failed = |answer: String| LabError::Kafka {
-        action: format!("read partition {partition} of {} from b{broker}", topic.name),
+        action: format!(
+            "read partition {partition} of {} from b{broker}",
+            topic.name
+        ),
         answer,
     };
     let address = cluster
         .direct_broker_address(BrokerId(broker), Listener::Clients)
         .ok_or_else(|| failed("no such broker".to_owned()))?;
-    let connection = admin::connect(address).await.map_err(|error| failed(error_chain(&error)))?;
-    read_to_end(&connection, topic, partition).await.map_err(failed)
+    let connection = admin::connect(address)
+        .await
+        .map_err(|error| failed(error_chain(&error)))?;
+    read_to_end(&connection, topic, partition)
+        .await
+        .map_err(failed)
 }
 
-async fn read_to_end(connection: &Connection, topic: &TopicView, partition: i32) -> Result<ReplicaLog, String> {
+async fn read_to_end(
+    connection: &Connection,
+    topic: &TopicView,
+    partition: i32,
+) -> Result<ReplicaLog, String> {
     let mut replica_log = ReplicaLog::default();
     let mut offset = 0;
     loop {
@@ -155,7 +187,11 @@ async fn read_to_end(connection: &Connection, topic: &TopicView, partition: i32)
             bytes_max: FETCH_BYTES,
             wait: Duration::ZERO,
         };
-        let fetched = connection.fetch(&from, FETCH_TIMEOUT).await.map_err(|error| error_chain(&error))?.body;
+        let fetched = connection
+            .fetch(&from, FETCH_TIMEOUT)
+            .await
+            .map_err(|error| error_chain(&error))?
+            .body;
         if let Some(error) = fetched.error {
             return Err(format!("{error:?}"));
         }
@@ -163,12 +199,21 @@ async fn read_to_end(connection: &Connection, topic: &TopicView, partition: i32)
         (replica_log.log_start, replica_log.high_watermark) = (fetched.log_start, Some(end));
         let Some(next) = fetched.batches.last().map(|batch| batch.next_offset) else {
             // An empty response before the end would hide lost records.
-            return if end <= offset { Ok(replica_log) } else { Err(format!("nothing at offset {offset} of {end}")) };
+            return if end <= offset {
+                Ok(replica_log)
+            } else {
+                Err(format!("nothing at offset {offset} of {end}"))
+            };
         };
         for batch in &fetched.batches {
-            replica_log.batches.push((batch.base_offset, batch.next_offset, batch.leader_epoch));
+            replica_log
+                .batches
+                .push((batch.base_offset, batch.next_offset, batch.leader_epoch));
             for record in &batch.records {
-                let value = record.value.as_ref().and_then(|value| std::str::from_utf8(value).ok());
+                let value = record
+                    .value
+                    .as_ref()
+                    .and_then(|value| std::str::from_utf8(value).ok());
                 if let Some(id) = value.and_then(|text| text.parse().ok()) {
                     replica_log.ids.entry(id).or_default().insert(record.offset);
                 }

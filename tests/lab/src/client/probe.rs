@@ -1,8 +1,9 @@
-//! Measures when each partition accepts records again after a fault, over connections that are opened after the fault.
+//! Measures when each partition accepts records again after a fault, over connections that are
+//! opened after the fault.
 //!
-//! Several workers share the partitions. Each has its own connections, because Kafka serves one request per connection
-//! at a time and answers a batch only when its slowest partition is done. A worker retries as soon as a request was
-//! refused or a leader has changed.
+//! Several workers share the partitions. Each has its own connections, because Kafka serves one
+//! request per connection at a time and answers a batch only when its slowest partition is done. A
+//! worker retries as soon as a request was refused or a leader has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,7 +31,8 @@ pub struct Probe {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
-    /// Time from the fault until each partition recovered. `None` if it did not recover within `watched`.
+    /// Time from the fault until each partition recovered. `None` if it did not recover within
+    /// `watched`.
     pub recovered_after: BTreeMap<i32, Option<Duration>>,
     pub watched: Duration,
 }
@@ -38,41 +40,68 @@ pub struct Recovery {
 impl Recovery {
     /// Returns the time of the slowest partition, or `None` if a partition did not recover.
     pub fn worst(&self) -> Option<Duration> {
-        self.recovered_after.values().copied().max_by_key(|after| after.unwrap_or(Duration::MAX)).flatten()
+        self.recovered_after
+            .values()
+            .copied()
+            .max_by_key(|after| after.unwrap_or(Duration::MAX))
+            .flatten()
     }
 
     /// Returns the median recovery time, or `None` if fewer than half of the partitions recovered.
     pub fn median(&self) -> Option<Duration> {
         let mut sorted: Vec<Option<Duration>> = self.recovered_after.values().copied().collect();
         sorted.sort_by_key(|after| after.unwrap_or(Duration::MAX));
-        sorted.get(sorted.len().saturating_sub(1) / 2).copied().flatten()
+        sorted
+            .get(sorted.len().saturating_sub(1) / 2)
+            .copied()
+            .flatten()
     }
 }
 
 impl Probe {
     pub fn new(brokers: Vec<SocketAddr>, topic: &str, partitions: i32) -> Self {
-        Self { brokers, topic: topic.to_owned(), partitions: (0..partitions).collect() }
+        Self {
+            brokers,
+            topic: topic.to_owned(),
+            partitions: (0..partitions).collect(),
+        }
     }
 
     /// Waits until every partition has accepted a record, but not longer than `time_limit`.
-    pub async fn first_success(&self, acks: Acks, fault: Instant, time_limit: Duration) -> Recovery {
+    pub async fn first_success(
+        &self,
+        acks: Acks,
+        fault: Instant,
+        time_limit: Duration,
+    ) -> Recovery {
         let [recovery] = self.measure([acks], fault, time_limit).await;
         recovery
     }
 
     /// Measures acks=all and acks=1, and returns them in this order.
     ///
-    /// Each partition must accept a record with acks=1 first. Before that it would also refuse acks=all, and each
-    /// refused request costs the brokers time.
-    pub async fn measure_both_acks(&self, fault: Instant, time_limit: Duration) -> (Recovery, Recovery) {
-        let [one, all] = self.measure([Acks::Leader, Acks::All], fault, time_limit).await;
+    /// Each partition must accept a record with acks=1 first. Before that it would also refuse
+    /// acks=all, and each refused request costs the brokers time.
+    pub async fn measure_both_acks(
+        &self,
+        fault: Instant,
+        time_limit: Duration,
+    ) -> (Recovery, Recovery) {
+        let [one, all] = self
+            .measure([Acks::Leader, Acks::All], fault, time_limit)
+            .await;
         (all, one)
     }
 
-    /// Tracks the leaders. With many partitions it asks less often, because the requests would slow down the brokers.
+    /// Tracks the leaders. With many partitions it asks less often, because the requests would slow
+    /// down the brokers.
     fn watch_leaders(&self) -> (watch::Receiver<LeaderMap>, JoinSet<()>) {
         let large = u32::try_from(self.partitions.len() / 250).unwrap_or(u32::MAX);
-        leader_map::watch_leaders(&self.brokers, &self.topic, POLL_INTERVAL.saturating_mul(large.saturating_add(1)))
+        leader_map::watch_leaders(
+            &self.brokers,
+            &self.topic,
+            POLL_INTERVAL.saturating_mul(large.saturating_add(1)),
+        )
     }
 
     /// Measures the settings in `acks_sequence` one after the other for each partition.
@@ -83,7 +112,12 @@ impl Probe {
         time_limit: Duration,
     ) -> [Recovery; N] {
         let (leaders, _following) = self.watch_leaders();
-        let context = ProbeContext { topic: self.topic.as_str().into(), fault, end: fault + time_limit, leaders };
+        let context = ProbeContext {
+            topic: self.topic.as_str().into(),
+            fault,
+            end: fault + time_limit,
+            leaders,
+        };
         let workers = self.partitions.len().min(WORKERS_MAX);
         let mut running = JoinSet::new();
         for worker in 0..workers {
@@ -97,9 +131,15 @@ impl Probe {
             };
             running.spawn(worker.run());
         }
-        let never: BTreeMap<i32, Option<Duration>> =
-            self.partitions.iter().map(|partition| (*partition, None)).collect();
-        let mut recoveries = acks_sequence.map(|_| Recovery { recovered_after: never.clone(), watched: time_limit });
+        let never: BTreeMap<i32, Option<Duration>> = self
+            .partitions
+            .iter()
+            .map(|partition| (*partition, None))
+            .collect();
+        let mut recoveries = acks_sequence.map(|_| Recovery {
+            recovered_after: never.clone(),
+            watched: time_limit,
+        });
         while let Some(worker) = running.join_next().await {
             // If a worker panics, its partitions count as never recovered.
             for ((partition, turn), after) in worker.unwrap_or_default() {
@@ -112,11 +152,13 @@ impl Probe {
     }
 }
 
-/// The pause after a refused request and between metadata requests, which limits the accuracy of the result.
+/// The pause after a refused request and between metadata requests, which limits the accuracy of
+/// the result.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Enough that a batch has about 30 of 500 partitions, and few enough for a small machine.
 const WORKERS_MAX: usize = 16;
-/// Longer than successful replication takes. If the leader changes, the worker does not wait for the answer.
+/// Longer than successful replication takes. If the leader changes, the worker does not wait for
+/// the answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Measures some of the partitions.
@@ -154,12 +196,16 @@ impl ProbeWorker {
         let mut attempts = JoinSet::new();
         while !self.pending.is_empty() && clock::now() < self.context.end {
             self.start_attempts(&mut attempts);
-            let Some(result) = self.next_result(&mut attempts).await else { continue };
+            let Some(result) = self.next_result(&mut attempts).await else {
+                continue;
+            };
             for partition in &result.partitions {
                 self.in_flight.remove(partition);
             }
             for (partition, after) in result.recovered {
-                let Some(turn) = self.pending.remove(&partition) else { continue };
+                let Some(turn) = self.pending.remove(&partition) else {
+                    continue;
+                };
                 recovered.insert((partition, turn), after);
                 if turn + 1 < self.acks_sequence.len() {
                     self.pending.insert(partition, turn + 1);
@@ -170,25 +216,37 @@ impl ProbeWorker {
         recovered
     }
 
-    /// Sends one request for each leader and acks setting, with all partitions that have no request in flight.
+    /// Sends one request for each leader and acks setting, with all partitions that have no request
+    /// in flight.
     fn start_attempts(&mut self, attempts: &mut JoinSet<AttemptResult>) {
         let mut led: BTreeMap<(SocketAddr, usize), Vec<i32>> = BTreeMap::new();
         let leaders = self.context.leaders.borrow();
-        for (partition, turn) in self.pending.iter().filter(|(partition, _)| !self.in_flight.contains(partition)) {
+        for (partition, turn) in self
+            .pending
+            .iter()
+            .filter(|(partition, _)| !self.in_flight.contains(partition))
+        {
             if let Some(address) = leaders.leader_address(*partition) {
                 led.entry((address, *turn)).or_default().push(*partition);
             }
         }
         drop(leaders);
         for ((address, turn), partitions) in led {
-            let Some(acks) = self.acks_sequence.get(turn) else { continue };
+            let Some(acks) = self.acks_sequence.get(turn) else {
+                continue;
+            };
             self.in_flight.extend(&partitions);
             let connection = self.idle.remove(&address);
-            attempts.spawn(self.context.clone().attempt(address, *acks, partitions, connection));
+            attempts.spawn(
+                self.context
+                    .clone()
+                    .attempt(address, *acks, partitions, connection),
+            );
         }
     }
 
-    /// Waits for the next result, but only for one interval, because a new leader may be known by then.
+    /// Waits for the next result, but only for one interval, because a new leader may be known by
+    /// then.
     async fn next_result(&self, attempts: &mut JoinSet<AttemptResult>) -> Option<AttemptResult> {
         tokio::select! {
             Some(result) = attempts.join_next() => result.ok(),
@@ -216,7 +274,11 @@ impl ProbeContext {
         if recovered.len() < partitions.len() {
             time::sleep(POLL_INTERVAL).await;
         }
-        AttemptResult { partitions, recovered, connection: connection.map(|connection| (address, connection)) }
+        AttemptResult {
+            partitions,
+            recovered,
+            connection: connection.map(|connection| (address, connection)),
+        }
     }
 
     async fn send(
@@ -230,9 +292,17 @@ impl ProbeContext {
             Some(connection) => connection,
             None => admin::connect(address).await.ok()?,
         };
-        let named = |partition: &i32| (TopicPartition::new(&*self.topic, *partition), Bytes::from_static(b"probe"));
+        let named = |partition: &i32| {
+            (
+                TopicPartition::new(&*self.topic, *partition),
+                Bytes::from_static(b"probe"),
+            )
+        };
         let records: Vec<_> = partitions.iter().map(named).collect();
-        let answer = connection.produce(&records, acks, ANSWER_TIMEOUT).await.ok()?;
+        let answer = connection
+            .produce(&records, acks, ANSWER_TIMEOUT)
+            .await
+            .ok()?;
         let after = clock::now().saturating_duration_since(self.fault);
         let recovered = answer
             .body
@@ -244,10 +314,19 @@ impl ProbeContext {
     }
 }
 
-/// Waits until one of the partitions has another leader. The current request may never get an answer.
-async fn await_other_leader(mut leaders: watch::Receiver<LeaderMap>, address: SocketAddr, partitions: &[i32]) {
+/// Waits until one of the partitions has another leader. The current request may never get an
+/// answer.
+async fn await_other_leader(
+    mut leaders: watch::Receiver<LeaderMap>,
+    address: SocketAddr,
+    partitions: &[i32],
+) {
     let elsewhere = |leaders: &LeaderMap| {
-        let moved = |partition: &i32| leaders.leader_address(*partition).is_some_and(|leads| leads != address);
+        let moved = |partition: &i32| {
+            leaders
+                .leader_address(*partition)
+                .is_some_and(|leads| leads != address)
+        };
         partitions.iter().any(moved)
     };
     if leaders.wait_for(elsewhere).await.is_err() {

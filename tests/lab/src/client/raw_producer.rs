@@ -20,16 +20,26 @@ pub struct RawProducer {
 
 impl RawProducer {
     /// Its pause is much shorter than the half second that an idle fetch request waits.
-    pub const LIGHT: Self = Self { record_bytes: 6, pause: Duration::from_millis(20) };
+    pub const LIGHT: Self = Self {
+        record_bytes: 6,
+        pause: Duration::from_millis(20),
+    };
     /// As fast as the broker answers.
-    pub const FLOOD: Self = Self { record_bytes: 4_000, pause: Duration::ZERO };
+    pub const FLOOD: Self = Self {
+        record_bytes: 4_000,
+        pause: Duration::ZERO,
+    };
 
     /// Writes records with acks=1 until the task is dropped.
     pub async fn run(self, address: SocketAddr, partition: TopicPartition) {
         let records = [(partition, Bytes::from(vec![b'x'; self.record_bytes]))];
         loop {
             if let Ok(connection) = admin::connect(address).await {
-                while connection.produce(&records, Acks::Leader, ANSWER_TIMEOUT).await.is_ok() {
+                while connection
+                    .produce(&records, Acks::Leader, ANSWER_TIMEOUT)
+                    .await
+                    .is_ok()
+                {
                     time::sleep(self.pause).await;
                 }
             }

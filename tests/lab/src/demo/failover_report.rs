@@ -1,7 +1,7 @@
 //! Tells one failover in three lines, from the audit log and from what a client measured.
 //!
-//! Records contain the wall-clock time of Tanist's leader. The demo runs on the same machine, so these times and the time of
-//! the fault are comparable to a millisecond.
+//! Records contain the wall-clock time of Tanist's leader. The demo runs on the same machine, so
+//! these times and the time of the fault are comparable to a millisecond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,15 +24,21 @@ pub(super) struct CompletedPlan {
 }
 
 /// Returns the first completed plan with such an origin.
-pub(super) fn find_completed_plan(entries: &[AuditEntry], wanted: impl Fn(&Origin) -> bool) -> Option<CompletedPlan> {
+pub(super) fn find_completed_plan(
+    entries: &[AuditEntry],
+    wanted: impl Fn(&Origin) -> bool,
+) -> Option<CompletedPlan> {
     entries.iter().find_map(|entry| {
-        let Body::Outcome(outcome) = &entry.record.body else { return None };
-        let (decided_wall_ms, decision) = entries.iter().find_map(|other| match &other.record.body {
-            Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
-                Some((other.record.wall_ms, decision))
-            }
-            _ => None,
-        })?;
+        let Body::Outcome(outcome) = &entry.record.body else {
+            return None;
+        };
+        let (decided_wall_ms, decision) =
+            entries.iter().find_map(|other| match &other.record.body {
+                Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
+                    Some((other.record.wall_ms, decision))
+                }
+                _ => None,
+            })?;
         let done = wanted(&decision.plan.as_ref()?.origin) && outcome.status == OutcomeStatus::Done;
         done.then_some(CompletedPlan {
             incident: entry.record.incident?,
@@ -57,16 +63,37 @@ pub(super) struct ObservedFailover<'a> {
 }
 
 /// Says when the nodes noticed the failure, when Tanist decided what, and when writes worked again.
-pub(super) fn failover_lines(completed: &CompletedPlan, observed: &ObservedFailover<'_>) -> Vec<String> {
-    let ObservedFailover { fault_wall_ms, broker, topic, recovery, kafka_alone } = observed;
+pub(super) fn failover_lines(
+    completed: &CompletedPlan,
+    observed: &ObservedFailover<'_>,
+) -> Vec<String> {
+    let ObservedFailover {
+        fault_wall_ms,
+        broker,
+        topic,
+        recovery,
+        kafka_alone,
+    } = observed;
     let decision = &completed.decision;
     let confirmed = Duration::from_millis(completed.decided_wall_ms.saturating_sub(*fault_wall_ms));
     let mut lines = Vec::new();
     if let Some(finding) = &decision.finding {
-        let unreachable = || finding.votes.values().filter(|vote| vote.ballot == Ballot::Unreachable);
+        let unreachable = || {
+            finding
+                .votes
+                .values()
+                .filter(|vote| vote.ballot == Ballot::Unreachable)
+        };
         // The last of these nodes lost its connection at this time before the decision.
-        let last = unreachable().map(|vote| vote.unchanged_for.saturating_add(vote.age)).min().unwrap_or_default();
-        let nodes = if unreachable().count() == finding.votes.len() { "all" } else { "two of" };
+        let last = unreachable()
+            .map(|vote| vote.unchanged_for.saturating_add(vote.age))
+            .min()
+            .unwrap_or_default();
+        let nodes = if unreachable().count() == finding.votes.len() {
+            "all"
+        } else {
+            "two of"
+        };
         lines.push(timed(
             confirmed.saturating_sub(last),
             &format!("{nodes} three nodes lose their connection to {broker}"),
@@ -75,39 +102,69 @@ pub(super) fn failover_lines(completed: &CompletedPlan, observed: &ObservedFailo
     if let Some(plan) = &decision.plan {
         let (sent, action) = deciding_step(plan, &completed.outcome);
         let leaders = new_leaders(plan, *topic);
-        lines.push(timed(confirmed.saturating_add(sent), &format!("decision: {action}; {leaders}")));
+        lines.push(timed(
+            confirmed.saturating_add(sent),
+            &format!("decision: {action}; {leaders}"),
+        ));
     }
     lines.push(match recovery.worst() {
         Some(after) => {
-            let alone = kafka_alone.map(|alone| format!("Kafka alone: {}", seconds(alone))).unwrap_or_default();
-            timed(after, &format!("{:<46}{alone}", "every partition accepts writes again")).trim_end().to_owned()
+            let alone = kafka_alone
+                .map(|alone| format!("Kafka alone: {}", seconds(alone)))
+                .unwrap_or_default();
+            timed(
+                after,
+                &format!("{:<46}{alone}", "every partition accepts writes again"),
+            )
+            .trim_end()
+            .to_owned()
         }
         None => timed(recovery.watched, "some partitions still refuse writes"),
     });
     lines
 }
 
-/// Returns the step that moves the leaders, and when Tanist sent it after the failure was confirmed.
+/// Returns the step that moves the leaders, and when Tanist sent it after the failure was
+/// confirmed.
 fn deciding_step(plan: &Plan, outcome: &Outcome) -> (Duration, String) {
-    let at = |stage| outcome.timeline.iter().find(|entry| entry.stage == stage).map(|entry| entry.after_us);
+    let at = |stage| {
+        outcome
+            .timeline
+            .iter()
+            .find(|entry| entry.stage == stage)
+            .map(|entry| entry.after_us)
+    };
     let confirmed = at(FailoverStage::Confirmed).unwrap_or_default();
-    let sent = plan.steps.iter().filter_map(|step| Some((at(FailoverStage::Sent(step.number))?, &step.action)));
+    let sent = plan
+        .steps
+        .iter()
+        .filter_map(|step| Some((at(FailoverStage::Sent(step.number))?, &step.action)));
     let moving = sent.min_by_key(|(after, _)| *after);
-    let (after, action) = moving.map_or((confirmed, "move the leaders".to_owned()), |(after, action)| {
-        let text = match action {
-            Action::RemoveFromIsr { broker, .. } => format!("take {broker} out of the ISR"),
-            _ => "move the leaders".to_owned(),
-        };
-        (after, text)
-    });
-    (Duration::from_micros(after.saturating_sub(confirmed)), action)
+    let (after, action) = moving.map_or(
+        (confirmed, "move the leaders".to_owned()),
+        |(after, action)| {
+            let text = match action {
+                Action::RemoveFromIsr { broker, .. } => format!("take {broker} out of the ISR"),
+                _ => "move the leaders".to_owned(),
+            };
+            (after, text)
+        },
+    );
+    (
+        Duration::from_micros(after.saturating_sub(confirmed)),
+        action,
+    )
 }
 
 /// Says how many partitions of a topic each broker takes over: "b2 leads 3 partitions, b3 leads 3".
 fn new_leaders(plan: &Plan, topic: TopicId) -> String {
     let mut leads: BTreeMap<BrokerId, usize> = BTreeMap::new();
     for choice in &plan.choices {
-        let partitions = choice.partitions.iter().filter(|partition| partition.topic == topic).count();
+        let partitions = choice
+            .partitions
+            .iter()
+            .filter(|partition| partition.topic == topic)
+            .count();
         if let Some(chosen) = choice.chosen.filter(|_| 0 < partitions) {
             *leads.entry(chosen).or_default() += partitions;
         }
@@ -120,7 +177,10 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
             (true, _) => " partitions",
             (false, _) => "",
         };
-        text.push_str(&format!("{}{broker} leads {partitions}{next}", if text.is_empty() { "" } else { ", " }));
+        text.push_str(&format!(
+            "{}{broker} leads {partitions}{next}",
+            if text.is_empty() { "" } else { ", " }
+        ));
     }
     text
 }
@@ -133,7 +193,11 @@ pub(super) fn timed(after: Duration, text: &str) -> String {
 /// Returns a duration with two decimals below 10 s, and with one above.
 fn seconds(after: Duration) -> String {
     let (s, ms) = (after.as_secs(), after.subsec_millis());
-    if s < 10 { format!("{s}.{:02} s", ms / 10) } else { format!("{s}.{} s", ms / 100) }
+    if s < 10 {
+        format!("{s}.{:02} s", ms / 10)
+    } else {
+        format!("{s}.{} s", ms / 100)
+    }
 }
 
 #[cfg(test)]
@@ -143,9 +207,17 @@ mod tests {
 
     #[test]
     fn demo_reports_a_failover_in_three_lines() {
-        let entries: Vec<AuditEntry> =
-            history().into_iter().map(|(index, record)| AuditEntry { index, hash: None, record }).collect();
-        let completed = find_completed_plan(&entries, |origin| matches!(origin, Origin::Finding { .. })).unwrap();
+        let entries: Vec<AuditEntry> = history()
+            .into_iter()
+            .map(|(index, record)| AuditEntry {
+                index,
+                hash: None,
+                record,
+            })
+            .collect();
+        let completed =
+            find_completed_plan(&entries, |origin| matches!(origin, Origin::Finding { .. }))
+                .unwrap();
         let partitions = &completed.decision.plan.as_ref().unwrap().choices[0].partitions;
         let observed = ObservedFailover {
             fault_wall_ms: completed.decided_wall_ms - 130,

@@ -1,6 +1,7 @@
 //! Finds the active controller, or makes another one active.
 //!
-//! All controllers are asked at the same time and without proxies, so that a stopped one hardly causes a delay.
+//! All controllers are asked at the same time and without proxies, so that a stopped one hardly
+//! causes a delay.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,7 +22,8 @@ use tanist_sim::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
 
 /// Long enough for a busy machine, because there nearly always is an active controller.
 pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Two controllers can win each election. Missing the wanted one eight times in a row happens once in 256 cases.
+/// Two controllers can win each election. Missing the wanted one eight times in a row happens once
+/// in 256 cases.
 const RESTARTS_MAX: u32 = 8;
 
 /// Returns the active controller, other than `excluded`, and a connection to it.
@@ -31,22 +33,36 @@ pub(super) async fn find_active_controller(
     within: Duration,
 ) -> Result<(ControllerId, Connection), LabError> {
     let wait = match excluded {
-        Some(excluded) => Wait::begin(format!("a controller other than {excluded} to be active"), within),
+        Some(excluded) => Wait::begin(
+            format!("a controller other than {excluded} to be active"),
+            within,
+        ),
         None => Wait::begin("a controller to be active", within),
     };
     loop {
-        let others = cluster.links.controllers().filter(|(id, _)| Some(*id) != excluded);
-        let mut requests: FuturesUnordered<_> = others.map(|(id, address)| ask_if_active(id, address)).collect();
+        let others = cluster
+            .links
+            .controllers()
+            .filter(|(id, _)| Some(*id) != excluded);
+        let mut requests: FuturesUnordered<_> = others
+            .map(|(id, address)| ask_if_active(id, address))
+            .collect();
         while let Some(answer) = requests.next().await {
             if let Some(active) = answer {
                 return Ok(active);
             }
         }
-        wait.pause(POLL_INTERVAL, || "no controller reports that it is active".to_owned()).await?;
+        wait.pause(POLL_INTERVAL, || {
+            "no controller reports that it is active".to_owned()
+        })
+        .await?;
     }
 }
 
-async fn ask_if_active(id: ControllerId, address: SocketAddr) -> Option<(ControllerId, Connection)> {
+async fn ask_if_active(
+    id: ControllerId,
+    address: SocketAddr,
+) -> Option<(ControllerId, Connection)> {
     let request = async {
         let controller = admin::connect(address).await.ok()?;
         let quorum = controller.quorum(ANSWER_TIMEOUT).await.ok()?.body;
@@ -56,9 +72,12 @@ async fn ask_if_active(id: ControllerId, address: SocketAddr) -> Option<(Control
     time::timeout(ANSWER_TIMEOUT, request).await.ok().flatten()
 }
 
-/// Restarts the active controller until one of the `wanted` controllers is active, because an election cannot be
-/// controlled. Afterwards, every broker lists all brokers.
-pub(super) async fn activate(cluster: &Cluster, wanted: ControllerLocation) -> Result<Connection, LabError> {
+/// Restarts the active controller until one of the `wanted` controllers is active, because an
+/// election cannot be controlled. Afterwards, every broker lists all brokers.
+pub(super) async fn activate(
+    cluster: &Cluster,
+    wanted: ControllerLocation,
+) -> Result<Connection, LabError> {
     let mut restarts = 0;
     loop {
         let (id, controller) = find_active_controller(cluster, None, FIND_TIMEOUT).await?;
@@ -67,7 +86,10 @@ pub(super) async fn activate(cluster: &Cluster, wanted: ControllerLocation) -> R
         }
         if restarts == RESTARTS_MAX {
             let answer = format!("other controllers have won {RESTARTS_MAX} elections");
-            return Err(LabError::Kafka { action: format!("make a controller active: {wanted:?}"), answer });
+            return Err(LabError::Kafka {
+                action: format!("make a controller active: {wanted:?}"),
+                answer,
+            });
         }
         restarts += 1;
         let node = BrokerId(id.0);

@@ -21,9 +21,12 @@ use tanist_model::ids::{BrokerId, ControllerId};
 use tanist_model::topology::BrokerState;
 use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
 use tanist_sim::differential::reading::{CellReading, Reading, ReassignmentProgress};
-use tanist_sim::differential::script::{CellTopic, Condition, LARGE_RECORD_BYTES, LARGE_RECORDS, metadata_apply_wait};
+use tanist_sim::differential::script::{
+    CellTopic, Condition, LARGE_RECORD_BYTES, LARGE_RECORDS, metadata_apply_wait,
+};
 use tanist_sim::differential::{
-    Action, CellBatch, CellRecord, DurationClass, ReadingStage, Recorder, ScriptCommand, ScriptRequest,
+    Action, CellBatch, CellRecord, DurationClass, ReadingStage, Recorder, ScriptCommand,
+    ScriptRequest,
 };
 use tanist_sim::kafka::spec::Version;
 
@@ -53,50 +56,90 @@ struct BatchRun<'a> {
 
 impl BatchRunner {
     pub(super) async fn of(cluster: Cluster, version: Version) -> Result<Self, LabError> {
-        let (_, controller) =
-            active_controller::find_active_controller(&cluster, None, active_controller::FIND_TIMEOUT).await?;
+        let (_, controller) = active_controller::find_active_controller(
+            &cluster,
+            None,
+            active_controller::FIND_TIMEOUT,
+        )
+        .await?;
         let mut metadata_log = MetadataLog::default();
         metadata_log.catch_up(&controller).await?;
-        Ok(Self { cluster, controller, metadata_log, batches_run: 0, replayed_after: metadata_apply_wait(version) })
+        Ok(Self {
+            cluster,
+            controller,
+            metadata_log,
+            batches_run: 0,
+            replayed_after: metadata_apply_wait(version),
+        })
     }
 
     /// Runs a batch and restores the cluster. After an error, the cluster must not be used again.
     pub(super) async fn run(&mut self, batch: &CellBatch) -> Result<Vec<CellRecord>, LabError> {
         self.batches_run += 1;
-        let name = |cell: Action| (cell, format!("d{}-{}-{}", self.batches_run, batch.state, cell));
+        let name = |cell: Action| {
+            (
+                cell,
+                format!("d{}-{}-{}", self.batches_run, batch.state, cell),
+            )
+        };
         let names: TopicNames = batch.cells.iter().copied().map(name).collect();
         // The last batch may have changed the active controller.
-        self.connect_to_active(None, active_controller::FIND_TIMEOUT).await?;
+        self.connect_to_active(None, active_controller::FIND_TIMEOUT)
+            .await?;
         self.metadata_log.catch_up(&self.controller).await?;
         let recorder = Recorder::begin(batch);
         let epochs = self.broker_epochs();
-        let mut run = BatchRun { runner: self, batch, names, recorder, first_epochs: epochs };
+        let mut run = BatchRun {
+            runner: self,
+            batch,
+            names,
+            recorder,
+            first_epochs: epochs,
+        };
         for command in batch.script() {
             run.execute(command).await?;
         }
-        let BatchRun { names, recorder, .. } = run;
+        let BatchRun {
+            names, recorder, ..
+        } = run;
         self.delete_topics(&names).await?;
         Ok(recorder.finish())
     }
 
     fn broker_epochs(&self) -> BTreeMap<BrokerId, i64> {
         let brokers = self.cluster.brokers();
-        brokers.into_iter().filter_map(|broker| Some((broker, self.metadata_log.broker_epoch(broker)?))).collect()
+        brokers
+            .into_iter()
+            .filter_map(|broker| Some((broker, self.metadata_log.broker_epoch(broker)?)))
+            .collect()
     }
 
-    async fn connect_to_active(&mut self, excluded: Option<ControllerId>, within: Duration) -> Result<(), LabError> {
-        let (_, controller) = active_controller::find_active_controller(&self.cluster, excluded, within).await?;
+    async fn connect_to_active(
+        &mut self,
+        excluded: Option<ControllerId>,
+        within: Duration,
+    ) -> Result<(), LabError> {
+        let (_, controller) =
+            active_controller::find_active_controller(&self.cluster, excluded, within).await?;
         self.controller = controller;
         Ok(())
     }
 
     async fn delete_topics(&mut self, names: &TopicNames) -> Result<(), LabError> {
-        let remaining: Vec<String> =
-            names.values().filter(|name| self.metadata_log.partition(name).is_some()).cloned().collect();
+        let remaining: Vec<String> = names
+            .values()
+            .filter(|name| self.metadata_log.partition(name).is_some())
+            .cloned()
+            .collect();
         if !remaining.is_empty() {
-            let failed =
-                |error: WireError| LabError::Kafka { action: "delete topics".to_owned(), answer: error_chain(&error) };
-            self.controller.delete_topics(&remaining, CALL_TIMEOUT).await.map_err(failed)?;
+            let failed = |error: WireError| LabError::Kafka {
+                action: "delete topics".to_owned(),
+                answer: error_chain(&error),
+            };
+            self.controller
+                .delete_topics(&remaining, CALL_TIMEOUT)
+                .await
+                .map_err(failed)?;
         }
         self.cluster.await_all_brokers_listed(CREATE_TIMEOUT).await
     }
@@ -106,12 +149,19 @@ impl BatchRun<'_> {
     async fn execute(&mut self, command: ScriptCommand) -> Result<(), LabError> {
         match command {
             ScriptCommand::ActivateController(active) => {
-                self.runner.controller = active_controller::activate(&self.runner.cluster, active).await?;
-                self.runner.metadata_log.catch_up(&self.runner.controller).await?;
+                self.runner.controller =
+                    active_controller::activate(&self.runner.cluster, active).await?;
+                self.runner
+                    .metadata_log
+                    .catch_up(&self.runner.controller)
+                    .await?;
                 self.first_epochs = self.runner.broker_epochs();
             }
             ScriptCommand::CreateTopics(topics) => self.create_topics(&topics).await?,
-            ScriptCommand::Write => self.write(&Bytes::from_static(b"before"), Acks::Leader).await?,
+            ScriptCommand::Write => {
+                self.write(&Bytes::from_static(b"before"), Acks::Leader)
+                    .await?
+            }
             ScriptCommand::WriteLargeRecords => {
                 let chunk = Bytes::from(vec![b'x'; LARGE_RECORD_BYTES]);
                 for _ in 0..LARGE_RECORDS {
@@ -128,28 +178,42 @@ impl BatchRun<'_> {
                     self.recorder.add_wait(duration);
                 }
             }
-            ScriptCommand::TakeReading(stage, brokers) => self.record_stage(stage, &brokers).await?,
+            ScriptCommand::TakeReading(stage, brokers) => {
+                self.record_stage(stage, &brokers).await?
+            }
         }
         Ok(())
     }
 
     async fn create_topics(&mut self, topics: &[CellTopic]) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka { action: "create topics".to_owned(), answer };
+        let failed = |answer: String| LabError::Kafka {
+            action: "create topics".to_owned(),
+            answer,
+        };
         let mut new_topics = Vec::new();
         for topic in topics {
-            let Some(name) = self.names.get(&topic.cell) else { continue };
+            let Some(name) = self.names.get(&topic.cell) else {
+                continue;
+            };
             new_topics.push(TopicToCreate {
                 name: name.parse().map_err(|error| failed(error_chain(&error)))?,
                 replicas: vec![topic.replicas.clone()],
                 settings: [("min.insync.replicas".to_owned(), topic.min_isr.to_string())].into(),
             });
         }
-        let answer = self.runner.controller.create_topics(&new_topics, CALL_TIMEOUT).await;
+        let answer = self
+            .runner
+            .controller
+            .create_topics(&new_topics, CALL_TIMEOUT)
+            .await;
         let outcomes = answer.map_err(|error| failed(error_chain(&error)))?.body;
         if let Some(refused) = outcomes.iter().find(|outcome| outcome.error.is_some()) {
             return Err(failed(format!("{refused:?}")));
         }
-        let wanted: Vec<String> = new_topics.iter().map(|topic| topic.name.to_string()).collect();
+        let wanted: Vec<String> = new_topics
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect();
         let deadline = clock::now() + CREATE_TIMEOUT;
         while !self.all_brokers_list(&wanted).await {
             if deadline <= clock::now() {
@@ -164,24 +228,40 @@ impl BatchRun<'_> {
 
     async fn all_brokers_list(&self, names: &[String]) -> bool {
         let cluster = &self.runner.cluster;
-        let requests = cluster.bootstrap(Listener::Clients).into_iter().map(|address| async move {
-            let connection = admin::connect(address).await.ok()?;
-            let answer = connection.topology(TopicFilter::Named(names), CALL_TIMEOUT).await.ok()?;
-            let in_sync = answer.body.topics.iter().all(|topic| {
-                topic.error.is_none()
-                    && !topic.partitions.is_empty()
-                    && topic.partitions.iter().all(admin::is_fully_in_sync)
+        let requests = cluster
+            .bootstrap(Listener::Clients)
+            .into_iter()
+            .map(|address| async move {
+                let connection = admin::connect(address).await.ok()?;
+                let answer = connection
+                    .topology(TopicFilter::Named(names), CALL_TIMEOUT)
+                    .await
+                    .ok()?;
+                let in_sync = answer.body.topics.iter().all(|topic| {
+                    topic.error.is_none()
+                        && !topic.partitions.is_empty()
+                        && topic.partitions.iter().all(admin::is_fully_in_sync)
+                });
+                in_sync.then_some(())
             });
-            in_sync.then_some(())
-        });
-        futures::future::join_all(requests).await.iter().all(Option::is_some)
+        futures::future::join_all(requests)
+            .await
+            .iter()
+            .all(Option::is_some)
     }
 
     async fn write(&mut self, value: &Bytes, acks: Acks) -> Result<(), LabError> {
-        self.runner.metadata_log.catch_up(&self.runner.controller).await?;
+        self.runner
+            .metadata_log
+            .catch_up(&self.runner.controller)
+            .await?;
         let mut led: BTreeMap<BrokerId, Vec<String>> = BTreeMap::new();
         for name in self.names.values() {
-            if let Some(leader) = self.runner.metadata_log.partition(name).and_then(|partition| partition.state.leader)
+            if let Some(leader) = self
+                .runner
+                .metadata_log
+                .partition(name)
+                .and_then(|partition| partition.state.leader)
             {
                 led.entry(leader).or_default().push(name.clone());
             }
@@ -192,8 +272,8 @@ impl BatchRun<'_> {
         Ok(())
     }
 
-    /// Appends one record to each partition that this broker leads. Retries for a while, because a broker can refuse
-    /// records for a moment after it became leader.
+    /// Appends one record to each partition that this broker leads. Retries for a while, because a
+    /// broker can refuse records for a moment after it became leader.
     async fn write_to(
         &self,
         leader: BrokerId,
@@ -201,35 +281,55 @@ impl BatchRun<'_> {
         value: &Bytes,
         acks: Acks,
     ) -> Result<(), LabError> {
-        let failed = |answer: String| LabError::Kafka { action: format!("write to {leader}"), answer };
-        let address = self.runner.cluster.broker_address(leader, Listener::Clients);
+        let failed = |answer: String| LabError::Kafka {
+            action: format!("write to {leader}"),
+            answer,
+        };
+        let address = self
+            .runner
+            .cluster
+            .broker_address(leader, Listener::Clients);
         let address = address.ok_or_else(|| failed("no address".to_owned()))?;
-        let connection = admin::connect(address).await.map_err(|error| failed(error_chain(&error)))?;
+        let connection = admin::connect(address)
+            .await
+            .map_err(|error| failed(error_chain(&error)))?;
         let deadline = clock::now() + WRITE_TIMEOUT;
         loop {
             let record = |name: String| (TopicPartition::new(name, 0), value.clone());
             let records: Vec<(TopicPartition, Bytes)> = names.into_iter().map(record).collect();
             let answer = connection.produce(&records, acks, CALL_TIMEOUT).await;
             let appended = answer.map_err(|error| failed(error_chain(&error)))?.body;
-            let refused: Vec<_> = appended.into_iter().filter(|result| result.offset.is_err()).collect();
+            let refused: Vec<_> = appended
+                .into_iter()
+                .filter(|result| result.offset.is_err())
+                .collect();
             if refused.is_empty() {
                 return Ok(());
             }
             if deadline <= clock::now() {
                 return Err(failed(format!("{refused:?}")));
             }
-            names = refused.into_iter().map(|result| result.partition.topic).collect();
+            names = refused
+                .into_iter()
+                .map(|result| result.partition.topic)
+                .collect();
             time::sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn prepare(&mut self, cells: &[Action], request: &ScriptRequest) -> Result<(), LabError> {
-        let cells: Vec<Option<Action>> =
-            if cells.is_empty() { vec![None] } else { cells.iter().copied().map(Some).collect() };
+        let cells: Vec<Option<Action>> = if cells.is_empty() {
+            vec![None]
+        } else {
+            cells.iter().copied().map(Some).collect()
+        };
         for cell in cells {
             let answer = self.send(cell, request).await;
             if answer != "ok" {
-                return Err(LabError::Kafka { action: format!("prepare {:?}: {request:?}", self.batch.state), answer });
+                return Err(LabError::Kafka {
+                    action: format!("prepare {:?}: {request:?}", self.batch.state),
+                    answer,
+                });
             }
         }
         Ok(())
@@ -243,12 +343,23 @@ impl BatchRun<'_> {
     }
 
     async fn send(&self, cell: Option<Action>, request: &ScriptRequest) -> String {
-        let name = cell.and_then(|cell| self.names.get(&cell)).cloned().unwrap_or_default();
-        let BatchRunner { metadata_log, controller, .. } = &*self.runner;
+        let name = cell
+            .and_then(|cell| self.names.get(&cell))
+            .cloned()
+            .unwrap_or_default();
+        let BatchRunner {
+            metadata_log,
+            controller,
+            ..
+        } = &*self.runner;
         requests::send_and_name_result(controller, metadata_log, name, request).await
     }
 
-    async fn await_condition(&mut self, until: &Condition, within: Duration) -> Result<DurationClass, LabError> {
+    async fn await_condition(
+        &mut self,
+        until: &Condition,
+        within: Duration,
+    ) -> Result<DurationClass, LabError> {
         let began = clock::now();
         if *until == Condition::TimeElapsed {
             time::sleep(within).await;
@@ -256,11 +367,16 @@ impl BatchRun<'_> {
         }
         if *until == Condition::OtherControllerActive {
             // The log was read from a controller that is now dead or silent, so ask another one.
-            self.runner.connect_to_active(Some(FAULTY_CONTROLLER), within).await?;
+            self.runner
+                .connect_to_active(Some(FAULTY_CONTROLLER), within)
+                .await?;
             return Ok(DurationClass::from_span(began.elapsed()));
         }
         loop {
-            self.runner.metadata_log.catch_up(&self.runner.controller).await?;
+            self.runner
+                .metadata_log
+                .catch_up(&self.runner.controller)
+                .await?;
             let took = began.elapsed();
             if self.is_met(until) {
                 return Ok(DurationClass::from_span(took));
@@ -274,36 +390,58 @@ impl BatchRun<'_> {
 
     fn is_met(&self, until: &Condition) -> bool {
         let metadata_log = &self.runner.metadata_log;
-        let state = |broker: &BrokerId| metadata_log.brokers().get(broker).map(|registered| registered.state);
-        let mut partitions = self.names.values().filter_map(|name| metadata_log.partition(name));
+        let state = |broker: &BrokerId| {
+            metadata_log
+                .brokers()
+                .get(broker)
+                .map(|registered| registered.state)
+        };
+        let mut partitions = self
+            .names
+            .values()
+            .filter_map(|name| metadata_log.partition(name));
         match until {
-            Condition::Fenced(broker) => matches!(state(broker), Some(BrokerState::Fenced | BrokerState::Unregistered)),
+            Condition::Fenced(broker) => matches!(
+                state(broker),
+                Some(BrokerState::Fenced | BrokerState::Unregistered)
+            ),
             Condition::Active(broker) => state(broker) == Some(BrokerState::Active),
             Condition::Reregistered(broker) => {
                 metadata_log.broker_epoch(*broker) != self.first_epochs.get(broker).copied()
             }
-            Condition::Isr(wanted) => partitions.all(|partition| partition.state.isr.iter().eq(wanted)),
-            Condition::Leaderless => partitions.all(|partition| partition.state.leader.is_none()),
-            Condition::Balanced => {
-                partitions.all(|partition| partition.state.leader == partition.state.replicas.first().copied())
+            Condition::Isr(wanted) => {
+                partitions.all(|partition| partition.state.isr.iter().eq(wanted))
             }
+            Condition::Leaderless => partitions.all(|partition| partition.state.leader.is_none()),
+            Condition::Balanced => partitions.all(|partition| {
+                partition.state.leader == partition.state.replicas.first().copied()
+            }),
             Condition::AllHealthy => {
                 let all = self.runner.cluster.brokers();
                 all.iter().all(|id| state(id) == Some(BrokerState::Active))
                     && partitions.all(TrackedPartition::is_fully_in_sync)
             }
-            // `await_condition` handles this condition, because the controller that provides the log may be dead.
+            // `await_condition` handles this condition, because the controller that provides the
+            // log may be dead.
             Condition::OtherControllerActive => false,
             Condition::TimeElapsed => true,
         }
     }
 
-    async fn record_stage(&mut self, stage: ReadingStage, asked: &[BrokerId]) -> Result<(), LabError> {
+    async fn record_stage(
+        &mut self,
+        stage: ReadingStage,
+        asked: &[BrokerId],
+    ) -> Result<(), LabError> {
         time::sleep(self.runner.replayed_after).await;
         let mut reading = self.read_metadata_log().await?;
         if stage != ReadingStage::Before {
             self.read_reassignments(&mut reading).await;
-            let BatchRunner { cluster, controller, .. } = &*self.runner;
+            let BatchRunner {
+                cluster,
+                controller,
+                ..
+            } = &*self.runner;
             probe::probe_cluster(cluster, controller, &self.names, asked, &mut reading).await;
         }
         self.recorder.add_reading(stage, &reading);
@@ -311,22 +449,40 @@ impl BatchRun<'_> {
     }
 
     async fn read_metadata_log(&mut self) -> Result<Reading, LabError> {
-        let BatchRunner { metadata_log, controller, .. } = &mut *self.runner;
+        let BatchRunner {
+            metadata_log,
+            controller,
+            ..
+        } = &mut *self.runner;
         metadata_log.catch_up(controller).await?;
-        let mut reading = Reading { registrations: metadata_log.take_registration_changes(), ..Reading::default() };
+        let mut reading = Reading {
+            registrations: metadata_log.take_registration_changes(),
+            ..Reading::default()
+        };
         for (cell, name) in &self.names {
             let path = metadata_log.take_partition_changes(name);
-            reading.cells.insert(*cell, CellReading { states: path, ..CellReading::default() });
+            reading.cells.insert(
+                *cell,
+                CellReading {
+                    states: path,
+                    ..CellReading::default()
+                },
+            );
         }
         Ok(reading)
     }
 
     async fn read_reassignments(&self, reading: &mut Reading) {
-        let Ok(answer) = self.runner.controller.reassignments(CALL_TIMEOUT).await else { return };
+        let Ok(answer) = self.runner.controller.reassignments(CALL_TIMEOUT).await else {
+            return;
+        };
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
         for reassignment in answer.body {
-            let cell =
-                self.names.iter().find(|(_, name)| **name == reassignment.partition.topic).map(|(cell, _)| *cell);
+            let cell = self
+                .names
+                .iter()
+                .find(|(_, name)| **name == reassignment.partition.topic)
+                .map(|(cell, _)| *cell);
             if let Some(cell) = cell.and_then(|cell| reading.cells.get_mut(&cell)) {
                 cell.reassignment = Some(ReassignmentProgress {
                     adding: ids(&reassignment.adding),

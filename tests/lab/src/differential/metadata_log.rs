@@ -1,6 +1,7 @@
 //! Reads the metadata log of a real cluster from the beginning, and records every change.
 //!
-//! Polling the current state would miss short changes, such as a fence that the next heartbeat undoes.
+//! Polling the current state would miss short changes, such as a fence that the next heartbeat
+//! undoes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,15 +65,29 @@ impl MetadataLog {
                 bytes_max: FETCH_BYTES,
                 wait: Duration::from_millis(100),
             };
-            let fetched = controller.fetch(&from, CALL_TIMEOUT).await.map_err(failed)?.body;
-            if fetched.error.is_some() || fetched.snapshot.is_some() || fetched.diverging.is_some() {
-                let answer = format!("{:?} {:?} {:?}", fetched.error, fetched.snapshot, fetched.diverging);
-                return Err(LabError::Kafka { action: "read the metadata log from its beginning".to_owned(), answer });
+            let fetched = controller
+                .fetch(&from, CALL_TIMEOUT)
+                .await
+                .map_err(failed)?
+                .body;
+            if fetched.error.is_some() || fetched.snapshot.is_some() || fetched.diverging.is_some()
+            {
+                let answer = format!(
+                    "{:?} {:?} {:?}",
+                    fetched.error, fetched.snapshot, fetched.diverging
+                );
+                return Err(LabError::Kafka {
+                    action: "read the metadata log from its beginning".to_owned(),
+                    answer,
+                });
             }
             for batch in fetched.batches {
                 if !batch.control {
                     for value in batch.records.into_iter().filter_map(|record| record.value) {
-                        self.apply(records::decode_record(value).map_err(|malformed| invalid(&malformed))?);
+                        self.apply(
+                            records::decode_record(value)
+                                .map_err(|malformed| invalid(&malformed))?,
+                        );
                     }
                 }
                 self.next_offset = batch.next_offset;
@@ -91,8 +106,15 @@ impl MetadataLog {
     }
 
     pub(super) fn partition(&self, topic: &str) -> Option<&TrackedPartition> {
-        let id = self.names.iter().find(|(_, name)| *name == topic).map(|(id, _)| *id)?;
-        self.partitions.get(&PartitionId { topic: id, number: 0 })
+        let id = self
+            .names
+            .iter()
+            .find(|(_, name)| *name == topic)
+            .map(|(id, _)| *id)?;
+        self.partitions.get(&PartitionId {
+            topic: id,
+            number: 0,
+        })
     }
 
     /// Removes and returns the changes of a topic's partition.
@@ -100,8 +122,11 @@ impl MetadataLog {
         self.partition_changes.remove(topic).unwrap_or_default()
     }
 
-    /// Removes and returns the changes of all registrations. If a broker has none, returns its current registration.
-    pub(super) fn take_registration_changes(&mut self) -> BTreeMap<BrokerId, Vec<ObservedRegistration>> {
+    /// Removes and returns the changes of all registrations. If a broker has none, returns its
+    /// current registration.
+    pub(super) fn take_registration_changes(
+        &mut self,
+    ) -> BTreeMap<BrokerId, Vec<ObservedRegistration>> {
         let mut changes = std::mem::take(&mut self.registration_changes);
         for (id, registered) in &self.brokers {
             changes.entry(*id).or_insert_with(|| vec![*registered]);
@@ -111,18 +136,47 @@ impl MetadataLog {
 
     fn apply(&mut self, record: MetadataRecord) {
         match record {
-            MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down } => {
+            MetadataRecord::RegisterBroker {
+                broker,
+                epoch,
+                fenced,
+                shutting_down,
+            } => {
                 let state = broker_state(fenced, shutting_down);
-                self.register(broker, ObservedRegistration { state, epoch: Some(epoch.0) });
+                self.register(
+                    broker,
+                    ObservedRegistration {
+                        state,
+                        epoch: Some(epoch.0),
+                    },
+                );
             }
             MetadataRecord::UnregisterBroker { broker } => {
-                self.register(broker, ObservedRegistration { state: BrokerState::Unregistered, epoch: None });
+                self.register(
+                    broker,
+                    ObservedRegistration {
+                        state: BrokerState::Unregistered,
+                        epoch: None,
+                    },
+                );
             }
-            MetadataRecord::BrokerRegistrationChange { broker, fenced, shutting_down } => {
-                let Some(previous) = self.brokers.get(&broker).copied() else { return };
+            MetadataRecord::BrokerRegistrationChange {
+                broker,
+                fenced,
+                shutting_down,
+            } => {
+                let Some(previous) = self.brokers.get(&broker).copied() else {
+                    return;
+                };
                 let fenced = fenced.unwrap_or(previous.state == BrokerState::Fenced);
                 let leaving = shutting_down || previous.state == BrokerState::ShuttingDown;
-                self.register(broker, ObservedRegistration { state: broker_state(fenced, leaving), ..previous });
+                self.register(
+                    broker,
+                    ObservedRegistration {
+                        state: broker_state(fenced, leaving),
+                        ..previous
+                    },
+                );
             }
             MetadataRecord::Topic { topic, name } => {
                 self.names.insert(topic, name);
@@ -130,10 +184,15 @@ impl MetadataLog {
             MetadataRecord::RemoveTopic { topic } => {
                 self.partitions.retain(|id, _| id.topic != topic);
                 if let Some(name) = self.names.remove(&topic) {
-                    self.partition_changes.entry(name).or_default().push(ObservedPartition::Deleted);
+                    self.partition_changes
+                        .entry(name)
+                        .or_default()
+                        .push(ObservedPartition::Deleted);
                 }
             }
-            MetadataRecord::Partition { partition, tracked } => self.update_partition(partition, tracked),
+            MetadataRecord::Partition { partition, tracked } => {
+                self.update_partition(partition, tracked)
+            }
             MetadataRecord::PartitionChange { partition, change } => self.change(partition, change),
             MetadataRecord::ClearElr { topic } => self.clear_elr(topic.as_deref()),
             MetadataRecord::Other => {}
@@ -141,7 +200,9 @@ impl MetadataLog {
     }
 
     fn change(&mut self, partition: PartitionId, change: records::PartitionChange) {
-        let Some(mut tracked) = self.partitions.get(&partition).cloned() else { return };
+        let Some(mut tracked) = self.partitions.get(&partition).cloned() else {
+            return;
+        };
         tracked.state.partition_epoch = tracked.state.partition_epoch.saturating_add(1);
         if let Some(leader) = change.leader {
             tracked.state.leader = leader;
@@ -166,7 +227,9 @@ impl MetadataLog {
             .partitions
             .iter()
             .filter(|(id, tracked)| {
-                let named = topic.is_none_or(|topic| self.names.get(&id.topic).is_some_and(|name| name == topic));
+                let named = topic.is_none_or(|topic| {
+                    self.names.get(&id.topic).is_some_and(|name| name == topic)
+                });
                 named && !tracked.state.elr.is_empty()
             })
             .map(|(id, tracked)| (*id, tracked.clone()))
@@ -194,7 +257,10 @@ impl MetadataLog {
             self.broker_epochs.insert(broker, epoch);
         }
         self.brokers.insert(broker, registered);
-        self.registration_changes.entry(broker).or_default().push(registered);
+        self.registration_changes
+            .entry(broker)
+            .or_default()
+            .push(registered);
     }
 }
 

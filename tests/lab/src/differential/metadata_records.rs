@@ -1,8 +1,9 @@
 //! Decodes the records of Kafka's metadata log that the recordings need.
 //!
-//! A record consists of frame version, record type and record version (unsigned varints) and the record in flexible
-//! encoding. Record types without information about brokers, topics or partitions are skipped. A newer version of a
-//! needed type is refused, because a wrong guess would give a wrong topology.
+//! A record consists of frame version, record type and record version (unsigned varints) and the
+//! record in flexible encoding. Record types without information about brokers, topics or
+//! partitions are skipped. A newer version of a needed type is refused, because a wrong guess would
+//! give a wrong topology.
 //!
 //! Source: `metadata/src/main/resources/common/metadata/*.json` of Kafka 3.7 to 4.3.
 
@@ -15,17 +16,41 @@ use tanist_sim::differential::reading::PartitionMetadata;
 
 #[derive(Debug)]
 pub(super) enum MetadataRecord {
-    RegisterBroker { broker: BrokerId, epoch: BrokerEpoch, fenced: bool, shutting_down: bool },
-    UnregisterBroker { broker: BrokerId },
+    RegisterBroker {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        fenced: bool,
+        shutting_down: bool,
+    },
+    UnregisterBroker {
+        broker: BrokerId,
+    },
     // `None` leaves the fencing as it is.
-    BrokerRegistrationChange { broker: BrokerId, fenced: Option<bool>, shutting_down: bool },
-    Topic { topic: TopicId, name: String },
-    RemoveTopic { topic: TopicId },
+    BrokerRegistrationChange {
+        broker: BrokerId,
+        fenced: Option<bool>,
+        shutting_down: bool,
+    },
+    Topic {
+        topic: TopicId,
+        name: String,
+    },
+    RemoveTopic {
+        topic: TopicId,
+    },
     // A new partition, or a partition in a snapshot.
-    Partition { partition: PartitionId, tracked: TrackedPartition },
-    PartitionChange { partition: PartitionId, change: PartitionChange },
+    Partition {
+        partition: PartitionId,
+        tracked: TrackedPartition,
+    },
+    PartitionChange {
+        partition: PartitionId,
+        change: PartitionChange,
+    },
     // Clears the eligible leader replicas of a topic, or of all topics if there is no name.
-    ClearElr { topic: Option<String> },
+    ClearElr {
+        topic: Option<String>,
+    },
     Other,
 }
 
@@ -40,7 +65,8 @@ pub(super) struct TrackedPartition {
 #[derive(Debug, Default)]
 pub(super) struct PartitionChange {
     pub(super) isr: Option<Vec<BrokerId>>,
-    /// The new leader, or `Some(None)` if there is none. Each change of the leader raises the leader epoch by one.
+    /// The new leader, or `Some(None)` if there is none. Each change of the leader raises the
+    /// leader epoch by one.
     pub(super) leader: Option<Option<BrokerId>>,
     pub(super) replicas: Option<Vec<BrokerId>>,
     pub(super) adding: Option<bool>,
@@ -88,15 +114,26 @@ fn decode_body(reader: &mut Reader, kind: u32, version: u32) -> Result<MetadataR
         }
         2 => {
             let name = reader.string()?;
-            MetadataRecord::Topic { name, topic: topic_id(reader)? }
+            MetadataRecord::Topic {
+                name,
+                topic: topic_id(reader)?,
+            }
         }
         7 | 8 => {
             let broker = BrokerId(reader.i32()?);
             reader.i64()?;
-            MetadataRecord::BrokerRegistrationChange { broker, fenced: Some(kind == 7), shutting_down: false }
+            MetadataRecord::BrokerRegistrationChange {
+                broker,
+                fenced: Some(kind == 7),
+                shutting_down: false,
+            }
         }
-        9 => MetadataRecord::RemoveTopic { topic: topic_id(reader)? },
-        28 => MetadataRecord::ClearElr { topic: Some(reader.string()?).filter(|name| !name.is_empty()) },
+        9 => MetadataRecord::RemoveTopic {
+            topic: topic_id(reader)?,
+        },
+        28 => MetadataRecord::ClearElr {
+            topic: Some(reader.string()?).filter(|name| !name.is_empty()),
+        },
         _ => return Err(reader.malformed("a metadata record has an unexpected type")),
     };
     reader.tags()?;
@@ -124,7 +161,12 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
     let fenced = reader.bool()?;
     let shutting_down = if 1 <= version { reader.bool()? } else { false };
     reader.tags()?;
-    Ok(MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down })
+    Ok(MetadataRecord::RegisterBroker {
+        broker,
+        epoch,
+        fenced,
+        shutting_down,
+    })
 }
 
 fn registration_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
@@ -145,12 +187,19 @@ fn registration_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed>
         }
         Ok(())
     })?;
-    Ok(MetadataRecord::BrokerRegistrationChange { broker, fenced, shutting_down })
+    Ok(MetadataRecord::BrokerRegistrationChange {
+        broker,
+        fenced,
+        shutting_down,
+    })
 }
 
 fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malformed> {
     let number = reader.i32()?;
-    let partition = PartitionId { topic: topic_id(reader)?, number };
+    let partition = PartitionId {
+        topic: topic_id(reader)?,
+        number,
+    };
     let replicas = brokers(reader.node_ids()?);
     let isr = brokers(reader.node_ids()?);
     let removing = !reader.nullable_node_ids()?.is_empty();
@@ -169,13 +218,30 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
         Ok(())
     })?;
     let (isr, elr) = (isr.into_iter().collect(), elr.into_iter().collect());
-    let state = PartitionMetadata { leader, leader_epoch, partition_epoch: 0, replicas, isr, elr };
-    Ok(MetadataRecord::Partition { partition, tracked: TrackedPartition { state, adding, removing } })
+    let state = PartitionMetadata {
+        leader,
+        leader_epoch,
+        partition_epoch: 0,
+        replicas,
+        isr,
+        elr,
+    };
+    Ok(MetadataRecord::Partition {
+        partition,
+        tracked: TrackedPartition {
+            state,
+            adding,
+            removing,
+        },
+    })
 }
 
 fn partition_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
     let number = reader.i32()?;
-    let partition = PartitionId { topic: topic_id(reader)?, number };
+    let partition = PartitionId {
+        topic: topic_id(reader)?,
+        number,
+    };
     let mut change = PartitionChange::default();
     reader.tagged(|tag, r| {
         let list = |r: &mut Reader| r.nullable_array(4, Reader::i32).map(|ids| ids.map(brokers));
@@ -183,7 +249,8 @@ fn partition_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
             0 => change.isr = list(r)?,
             1 => {
                 let leader = r.i32()?;
-                change.leader = (leader != LEADER_UNCHANGED).then_some(Some(BrokerId(leader)).filter(|id| 0 <= id.0));
+                change.leader = (leader != LEADER_UNCHANGED)
+                    .then_some(Some(BrokerId(leader)).filter(|id| 0 <= id.0));
             }
             2 => change.replicas = list(r)?,
             3 => change.removing = list(r)?.map(|ids| !ids.is_empty()),

@@ -1,4 +1,5 @@
-//! Records what clients see after a fault: leaders, registered brokers, accepted records and log end offsets.
+//! Records what clients see after a fault: leaders, registered brokers, accepted records and log
+//! end offsets.
 //!
 //! Each request uses a new connection through the proxies. Only the controllers are asked directly.
 
@@ -11,8 +12,8 @@ use tokio::time;
 use crate::cluster::Cluster;
 use crate::{Acks, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{
-    Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError, Rights, TopicFilter,
-    TopicPartition, TopicView, WireError,
+    Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError,
+    Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_model::ids::BrokerId;
 use tanist_sim::differential::Action;
@@ -20,7 +21,8 @@ use tanist_sim::differential::reading::{MetadataLag, ReadError, Reading, Reporte
 
 /// A healthy broker answers within milliseconds.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
-/// Longer than a follower's fetch backoff of 1 s, so that every follower that can replicate has done so.
+/// Longer than a follower's fetch backoff of 1 s, so that every follower that can replicate has
+/// done so.
 const REPLICATION_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Longer than `REPLICATION_TIMEOUT`, so that a broker can still report a failed replication.
 const PRODUCE_TIMEOUT: Duration = Duration::from_millis(2_000);
@@ -31,7 +33,8 @@ const LAG_SAMPLE_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) type TopicNames = BTreeMap<Action, String>;
 
-/// Runs all checks and adds the results to `reading`. Sends records only to the brokers in `record_targets`.
+/// Runs all checks and adds the results to `reading`. Sends records only to the brokers in
+/// `record_targets`.
 pub(super) async fn probe_cluster(
     cluster: &Cluster,
     controller: &Connection,
@@ -39,23 +42,42 @@ pub(super) async fn probe_cluster(
     record_targets: &[BrokerId],
     reading: &mut Reading,
 ) {
-    let acks_one = ask_each(record_targets, |broker| produce_to(cluster, names, broker, Acks::Leader));
-    let acks_all = ask_each(record_targets, |broker| produce_to(cluster, names, broker, Acks::All));
+    let acks_one = ask_each(record_targets, |broker| {
+        produce_to(cluster, names, broker, Acks::Leader)
+    });
+    let acks_all = ask_each(record_targets, |broker| {
+        produce_to(cluster, names, broker, Acks::All)
+    });
     let brokers = cluster.brokers();
     let views = ask_each(&brokers, |broker| query_metadata(cluster, names, broker));
-    let (views, acks_one, acks_all, metadata_lag) =
-        tokio::join!(views, acks_one, acks_all, sample_metadata_lag(cluster, controller));
+    let (views, acks_one, acks_all, metadata_lag) = tokio::join!(
+        views,
+        acks_one,
+        acks_all,
+        sample_metadata_lag(cluster, controller)
+    );
     reading.metadata_lag = metadata_lag;
     time::sleep(REPLICATION_DELAY).await;
     let ends = ask_each(&brokers, |broker| query_log_ends(cluster, names, broker)).await;
     for (broker, answer) in views {
-        reading.listed_brokers.insert(broker, answer.as_ref().map(|answer| answer.0.clone()).map_err(Clone::clone));
+        reading.listed_brokers.insert(
+            broker,
+            answer
+                .as_ref()
+                .map(|answer| answer.0.clone())
+                .map_err(Clone::clone),
+        );
         for cell in names.keys() {
             let view = match &answer {
                 Ok((_, views)) => views.get(cell).cloned().unwrap_or(Err(ReadError::TimedOut)),
                 Err(error) => Err(error.clone()),
             };
-            reading.cells.entry(*cell).or_default().views.insert(broker, view);
+            reading
+                .cells
+                .entry(*cell)
+                .or_default()
+                .views
+                .insert(broker, view);
         }
     }
     for (cell, ends) in by_cell(names, ends) {
@@ -70,24 +92,49 @@ pub(super) async fn probe_cluster(
 }
 
 /// Asks all brokers at the same time.
-async fn ask_each<F: Future>(brokers: &[BrokerId], ask: impl Fn(BrokerId) -> F) -> Vec<(BrokerId, F::Output)> {
+async fn ask_each<F: Future>(
+    brokers: &[BrokerId],
+    ask: impl Fn(BrokerId) -> F,
+) -> Vec<(BrokerId, F::Output)> {
     let answers = futures::future::join_all(brokers.iter().copied().map(ask)).await;
     brokers.iter().copied().zip(answers).collect()
 }
 
-type MetadataAnswer = Result<(BTreeSet<BrokerId>, BTreeMap<Action, Result<ReportedPartition, ReadError>>), ReadError>;
+type MetadataAnswer = Result<
+    (
+        BTreeSet<BrokerId>,
+        BTreeMap<Action, Result<ReportedPartition, ReadError>>,
+    ),
+    ReadError,
+>;
 
 async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataAnswer {
     let connection = open(cluster, broker).await?;
     let wanted: Vec<String> = names.values().cloned().collect();
-    let answer =
-        connection.topology(TopicFilter::Named(&wanted), ANSWER_TIMEOUT).await.map_err(|error| read_error(&error))?;
-    let listed = answer.body.brokers.iter().map(|broker| BrokerId(broker.id)).collect();
-    let topics: BTreeMap<&str, &TopicView> =
-        answer.body.topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
-    let answer = names
+    let answer = connection
+        .topology(TopicFilter::Named(&wanted), ANSWER_TIMEOUT)
+        .await
+        .map_err(|error| read_error(&error))?;
+    let listed = answer
+        .body
+        .brokers
         .iter()
-        .map(|(cell, name)| (*cell, topics.get(name.as_str()).map_or(Err(ReadError::TimedOut), partition_view)));
+        .map(|broker| BrokerId(broker.id))
+        .collect();
+    let topics: BTreeMap<&str, &TopicView> = answer
+        .body
+        .topics
+        .iter()
+        .map(|topic| (topic.name.as_str(), topic))
+        .collect();
+    let answer = names.iter().map(|(cell, name)| {
+        (
+            *cell,
+            topics
+                .get(name.as_str())
+                .map_or(Err(ReadError::TimedOut), partition_view),
+        )
+    });
     Ok((listed, answer.collect()))
 }
 
@@ -102,28 +149,54 @@ fn partition_view(topic: &&TopicView) -> Result<ReportedPartition, ReadError> {
         isr: ids(&partition.isr),
         offline: ids(&partition.offline),
     };
-    topic.partitions.iter().find(|partition| partition.index == 0).map(shown).ok_or(ReadError::TimedOut)
+    topic
+        .partitions
+        .iter()
+        .find(|partition| partition.index == 0)
+        .map(shown)
+        .ok_or(ReadError::TimedOut)
 }
 
-async fn produce_to(cluster: &Cluster, names: &TopicNames, broker: BrokerId, acks: Acks) -> PerCell<()> {
+async fn produce_to(
+    cluster: &Cluster,
+    names: &TopicNames,
+    broker: BrokerId,
+    acks: Acks,
+) -> PerCell<()> {
     let connection = open(cluster, broker).await?;
-    let record = |name: &String| (TopicPartition::new(name.clone(), 0), Bytes::from_static(b"differential"));
+    let record = |name: &String| {
+        (
+            TopicPartition::new(name.clone(), 0),
+            Bytes::from_static(b"differential"),
+        )
+    };
     let records: Vec<_> = names.values().map(record).collect();
     let answer = connection
         .produce_waiting(&records, acks, REPLICATION_TIMEOUT, PRODUCE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
-    Ok(answer.body.into_iter().map(|sent| (sent.partition.topic, sent.offset.map(drop).map_err(refusal))).collect())
+    Ok(answer
+        .body
+        .into_iter()
+        .map(|sent| (sent.partition.topic, sent.offset.map(drop).map_err(refusal)))
+        .collect())
 }
 
 async fn query_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> PerCell<i64> {
     let connection = open(cluster, broker).await?;
-    let wanted: Vec<TopicPartition> = names.values().map(|name| TopicPartition::new(name.clone(), 0)).collect();
+    let wanted: Vec<TopicPartition> = names
+        .values()
+        .map(|name| TopicPartition::new(name.clone(), 0))
+        .collect();
     let answer = connection
         .end_offsets(&wanted, ReplicaSide::OwnLog, ANSWER_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
-    Ok(answer.body.into_iter().map(|end| (end.partition.topic, end.end_offset.map_err(refusal))).collect())
+    Ok(answer
+        .body
+        .into_iter()
+        .map(|end| (end.partition.topic, end.end_offset.map_err(refusal)))
+        .collect())
 }
 
 /// One broker's answer for each topic, or why there is none.
@@ -137,7 +210,10 @@ fn by_cell<T: Clone>(
     for (broker, answer) in answers {
         for (cell, name) in names {
             let answer = match &answer {
-                Ok(topics) => topics.get(name).cloned().unwrap_or(Err(ReadError::TimedOut)),
+                Ok(topics) => topics
+                    .get(name)
+                    .cloned()
+                    .unwrap_or(Err(ReadError::TimedOut)),
                 Err(error) => Err(error.clone()),
             };
             cells.entry(*cell).or_default().insert(broker, answer);
@@ -146,22 +222,38 @@ fn by_cell<T: Clone>(
     cells
 }
 
-/// A broker lags if it is behind in every sample. A healthy broker catches up between two metadata records.
-async fn sample_metadata_lag(cluster: &Cluster, controller: &Connection) -> BTreeMap<BrokerId, MetadataLag> {
-    let mut best: BTreeMap<BrokerId, MetadataLag> =
-        cluster.brokers().into_iter().map(|id| (id, MetadataLag::NotListed)).collect();
+/// A broker lags if it is behind in every sample. A healthy broker catches up between two metadata
+/// records.
+async fn sample_metadata_lag(
+    cluster: &Cluster,
+    controller: &Connection,
+) -> BTreeMap<BrokerId, MetadataLag> {
+    let mut best: BTreeMap<BrokerId, MetadataLag> = cluster
+        .brokers()
+        .into_iter()
+        .map(|id| (id, MetadataLag::NotListed))
+        .collect();
     for sample in 0..LAG_SAMPLES {
         if 0 < sample {
             time::sleep(LAG_SAMPLE_INTERVAL).await;
         }
-        let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else { continue };
+        let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else {
+            continue;
+        };
         let end = active_log_end(&answer.body);
-        // In combined mode, a node is both voter and broker. The active controller is at the end of the log.
+        // In combined mode, a node is both voter and broker. The active controller is at the end of
+        // the log.
         for reader in answer.body.voters.iter().chain(&answer.body.observers) {
             // A voter that has not fetched from a new leader yet has no offset.
-            if let (Some(at), Some(metadata_lag)) = (reader.log_end_offset, best.get_mut(&BrokerId(reader.id))) {
+            if let (Some(at), Some(metadata_lag)) =
+                (reader.log_end_offset, best.get_mut(&BrokerId(reader.id)))
+            {
                 let caught_up = Some(at) == end || *metadata_lag == MetadataLag::CaughtUp;
-                *metadata_lag = if caught_up { MetadataLag::CaughtUp } else { MetadataLag::Lagging };
+                *metadata_lag = if caught_up {
+                    MetadataLag::CaughtUp
+                } else {
+                    MetadataLag::Lagging
+                };
             }
         }
     }
@@ -169,18 +261,26 @@ async fn sample_metadata_lag(cluster: &Cluster, controller: &Connection) -> BTre
 }
 
 fn active_log_end(quorum: &Quorum) -> Option<i64> {
-    quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader)?.log_end_offset
+    quorum
+        .voters
+        .iter()
+        .find(|voter| Some(voter.id) == quorum.leader)?
+        .log_end_offset
 }
 
 async fn open(cluster: &Cluster, broker: BrokerId) -> Result<Connection, ReadError> {
-    let address = cluster.broker_address(broker, Listener::Clients).ok_or(ReadError::Refused)?;
+    let address = cluster
+        .broker_address(broker, Listener::Clients)
+        .ok_or(ReadError::Refused)?;
     let options = Options {
         connect_within: ANSWER_TIMEOUT,
         client_id: "tanist-differential".into(),
         ..Options::new(Rights::ReadWrite)
     };
     let endpoint = Endpoint::new(address.ip().to_string(), address.port());
-    Connection::open(&endpoint, &options).await.map_err(|error| read_error(&error))
+    Connection::open(&endpoint, &options)
+        .await
+        .map_err(|error| read_error(&error))
 }
 
 fn refusal(code: ResponseError) -> ReadError {
@@ -189,7 +289,10 @@ fn refusal(code: ResponseError) -> ReadError {
 
 fn read_error(error: &WireError) -> ReadError {
     match error {
-        WireError::Unreachable { why: Obstacle::ConnectTimedOut | Obstacle::NeverItsTurn, .. }
+        WireError::Unreachable {
+            why: Obstacle::ConnectTimedOut | Obstacle::NeverItsTurn,
+            ..
+        }
         | WireError::Unanswered { .. } => ReadError::TimedOut,
         WireError::Refused { code, .. } | WireError::Denied { code, .. } => refusal(*code),
         WireError::Unreachable { .. }

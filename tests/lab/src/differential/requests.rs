@@ -24,13 +24,29 @@ pub(super) async fn send_and_name_result(
 ) -> String {
     let partition = TopicPartition::new(topic.clone(), 0);
     match request {
-        ScriptRequest::Elect(kind) => {
-            outcome(controller.elect(*kind, &[partition], CALL_TIMEOUT).await.map(|answer| answer.body))
-        }
-        ScriptRequest::Reassign { replicas, factor_change } => {
-            let replicas = replicas.as_ref().map(|ids| ids.iter().map(|id| id.0).collect());
-            let order = Order { partition, replicas };
-            outcome(controller.reassign(&[order], *factor_change, CALL_TIMEOUT).await.map(|answer| answer.body))
+        ScriptRequest::Elect(kind) => outcome(
+            controller
+                .elect(*kind, &[partition], CALL_TIMEOUT)
+                .await
+                .map(|answer| answer.body),
+        ),
+        ScriptRequest::Reassign {
+            replicas,
+            factor_change,
+        } => {
+            let replicas = replicas
+                .as_ref()
+                .map(|ids| ids.iter().map(|id| id.0).collect());
+            let order = Order {
+                partition,
+                replicas,
+            };
+            outcome(
+                controller
+                    .reassign(&[order], *factor_change, CALL_TIMEOUT)
+                    .await
+                    .map(|answer| answer.body),
+            )
         }
         ScriptRequest::ReassignTogether(lists) => {
             let order = |ids: &Vec<BrokerId>| Order {
@@ -39,12 +55,23 @@ pub(super) async fn send_and_name_result(
             };
             let changes = ReplicationFactorChange::Allowed;
             let orders = lists.each_ref().map(order);
-            outcome(controller.reassign(&orders, changes, CALL_TIMEOUT).await.map(|answer| answer.body))
+            outcome(
+                controller
+                    .reassign(&orders, changes, CALL_TIMEOUT)
+                    .await
+                    .map(|answer| answer.body),
+            )
         }
         ScriptRequest::CreateTopic(replicas) => {
-            let Ok(name) = topic.parse() else { return format!("{topic:?} is not the name of a topic") };
+            let Ok(name) = topic.parse() else {
+                return format!("{topic:?} is not the name of a topic");
+            };
             let settings = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
-            let topic = TopicToCreate { name, replicas: vec![replicas.clone()], settings };
+            let topic = TopicToCreate {
+                name,
+                replicas: vec![replicas.clone()],
+                settings,
+            };
             let created = controller.create_topics(&[topic], CALL_TIMEOUT).await;
             answer_name(created.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
         }
@@ -52,23 +79,40 @@ pub(super) async fn send_and_name_result(
             let deleted = controller.delete_topics(&[topic], CALL_TIMEOUT).await;
             answer_name(deleted.map(|answer| answer.body))
         }
-        ScriptRequest::Fence(broker, incarnation) => fence(controller, metadata_log, *broker, *incarnation).await,
+        ScriptRequest::Fence(broker, incarnation) => {
+            fence(controller, metadata_log, *broker, *incarnation).await
+        }
         ScriptRequest::ThrottleAllReplicas => {
-            let sides = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-            alter(controller, &Configured::Topic(topic), &sides.map(|side| (side, Some("*")))).await
+            let sides = [
+                "leader.replication.throttled.replicas",
+                "follower.replication.throttled.replicas",
+            ];
+            alter(
+                controller,
+                &Configured::Topic(topic),
+                &sides.map(|side| (side, Some("*"))),
+            )
+            .await
         }
         ScriptRequest::SetLeaderThrottleRate(broker, per_s) => {
             let per_s = per_s.map(|per_s| per_s.to_string());
             let rate = [("leader.replication.throttled.rate", per_s.as_deref())];
             alter(controller, &Configured::Broker(broker.0), &rate).await
         }
-        ScriptRequest::Unregister(broker) => {
-            answer_name(controller.unregister(broker.0, CALL_TIMEOUT).await.map(|_| None))
-        }
+        ScriptRequest::Unregister(broker) => answer_name(
+            controller
+                .unregister(broker.0, CALL_TIMEOUT)
+                .await
+                .map(|_| None),
+        ),
     }
 }
 
-async fn alter(controller: &Connection, resource: &Configured, settings: &[(&str, Option<&str>)]) -> String {
+async fn alter(
+    controller: &Connection,
+    resource: &Configured,
+    settings: &[(&str, Option<&str>)],
+) -> String {
     let altered = controller.alter(resource, settings, CALL_TIMEOUT).await;
     answer_name(altered.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
 }
@@ -89,7 +133,12 @@ async fn fence(
         Ok(quorum) => quorum.body.high_watermark.unwrap_or_default(),
         Err(error) => return answer_name(Err(error)),
     };
-    answer_name(controller.fence(broker.0, epoch, offset, CALL_TIMEOUT).await.map(|_| None))
+    answer_name(
+        controller
+            .fence(broker.0, epoch, offset, CALL_TIMEOUT)
+            .await
+            .map(|_| None),
+    )
 }
 
 fn outcome(answer: Result<Vec<PartitionOutcome>, WireError>) -> String {
@@ -100,6 +149,8 @@ fn answer_name(answer: Result<Option<ResponseError>, WireError>) -> String {
     match answer {
         Ok(None) => "ok".to_owned(),
         Ok(Some(code)) => code.to_string(),
-        Err(error) => error.code().map_or_else(|| "no answer".to_owned(), |code| code.to_string()),
+        Err(error) => error
+            .code()
+            .map_or_else(|| "no answer".to_owned(), |code| code.to_string()),
     }
 }

@@ -1,12 +1,14 @@
-//! Tests of the lab with real clusters: Kafka must fail and recover as expected, and no acknowledged record may be
-//! lost.
+//! Tests of the lab with real clusters: Kafka must fail and recover as expected, and no
+//! acknowledged record may be lost.
 
 use std::fs::File;
 use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, Endpoint, Options, Rights, TopicView};
-use tanist_lab::client::{LoadOptions, LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read};
+use tanist_lab::client::{
+    LoadOptions, LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read,
+};
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, TopicPlan};
 
 use crate::alone::alone;
@@ -28,20 +30,35 @@ impl Testbed {
         let turn = alone();
         let began = clock::now();
         let cluster = Cluster::start(options).await.unwrap();
-        println!("cluster {} ready after {:?}", cluster.cluster_id(), began.elapsed());
+        println!(
+            "cluster {} ready after {:?}",
+            cluster.cluster_id(),
+            began.elapsed()
+        );
         let topic = create(&cluster, "orders").await;
-        Self { cluster, topic, _turn: turn }
+        Self {
+            cluster,
+            topic,
+            _turn: turn,
+        }
     }
 
     fn probe(&self) -> Probe {
-        Probe::new(self.cluster.bootstrap(Listener::Clients), &self.topic.name, PARTITIONS)
+        Probe::new(
+            self.cluster.bootstrap(Listener::Clients),
+            &self.topic.name,
+            PARTITIONS,
+        )
     }
 
     /// Heals the fault, waits until all replicas are in sync, and creates a new topic.
     async fn recover(&mut self, fault: &Fault, name: &str) {
         self.cluster.heal(fault).unwrap();
         self.cluster.await_ready(VICTIM).await.unwrap();
-        self.cluster.await_in_sync(&self.topic.name, Duration::from_secs(60)).await.unwrap();
+        self.cluster
+            .await_in_sync(&self.topic.name, Duration::from_secs(60))
+            .await
+            .unwrap();
         self.topic = create(&self.cluster, name).await;
     }
 }
@@ -51,15 +68,33 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
     let connect = |listener: Listener| {
         let address = cluster.broker_address(VICTIM, listener).unwrap();
         async move {
-            let options = Options { connect_within: Duration::from_secs(2), ..Options::new(Rights::ReadOnly) };
-            Connection::open(&Endpoint::new(address.ip().to_string(), address.port()), &options).await.map(drop)
+            let options = Options {
+                connect_within: Duration::from_secs(2),
+                ..Options::new(Rights::ReadOnly)
+            };
+            Connection::open(
+                &Endpoint::new(address.ip().to_string(), address.port()),
+                &options,
+            )
+            .await
+            .map(drop)
         }
     };
-    for fault in ["client-cut b1 from tanist2", "client-freeze b1 from tanist2"] {
+    for fault in [
+        "client-cut b1 from tanist2",
+        "client-freeze b1 from tanist2",
+    ] {
         let fault: Fault = fault.parse().unwrap();
         cluster.inject(&fault).unwrap();
-        assert!(connect(Listener::Tanist(NodeId(2))).await.is_err(), "{fault}");
-        for listener in [Listener::Tanist(NodeId(1)), Listener::Tanist(NodeId(3)), Listener::Clients] {
+        assert!(
+            connect(Listener::Tanist(NodeId(2))).await.is_err(),
+            "{fault}"
+        );
+        for listener in [
+            Listener::Tanist(NodeId(1)),
+            Listener::Tanist(NodeId(3)),
+            Listener::Clients,
+        ] {
             assert!(connect(listener).await.is_ok(), "{fault}: {listener}");
         }
         cluster.heal(&fault).unwrap();
@@ -71,17 +106,33 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
 }
 
 async fn create(cluster: &Cluster, name: &str) -> TopicView {
-    let plan = TopicPlan::led_by(name, VICTIM, usize::try_from(PARTITIONS).unwrap(), &cluster.brokers());
+    let plan = TopicPlan::led_by(
+        name,
+        VICTIM,
+        usize::try_from(PARTITIONS).unwrap(),
+        &cluster.brokers(),
+    );
     let topic = cluster.create_topic(&plan).await.unwrap();
-    assert!(topic.partitions.iter().all(|partition| partition.leader == Some(VICTIM.0)), "{topic:?}");
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .all(|partition| partition.leader == Some(VICTIM.0)),
+        "{topic:?}"
+    );
     topic
 }
 
 fn check_recovery(name: &str, recovery: &Recovery, seconds: std::ops::RangeInclusive<f64>) {
     let worst = recovery.worst();
     println!("{name}: worst {worst:?}, median {:?}", recovery.median());
-    let worst = worst.unwrap_or_else(|| panic!("{name}: not recovered within {:?}", recovery.watched)).as_secs_f64();
-    assert!(seconds.contains(&worst), "{name}: {worst} s is not in {seconds:?}");
+    let worst = worst
+        .unwrap_or_else(|| panic!("{name}: not recovered within {:?}", recovery.watched))
+        .as_secs_f64();
+    assert!(
+        seconds.contains(&worst),
+        "{name}: {worst} s is not in {seconds:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,7 +157,10 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
 
     let kill = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&kill).unwrap();
-    let (acks_all, acks_one) = testbed.probe().measure_both_acks(at, Duration::from_secs(30)).await;
+    let (acks_all, acks_one) = testbed
+        .probe()
+        .measure_both_acks(at, Duration::from_secs(30))
+        .await;
     check_recovery("stock, kill, acks=all", &acks_all, 6.0..=12.5);
     check_recovery("stock, kill, acks=1", &acks_one, 6.0..=12.5);
     testbed.recover(&kill, "cut").await;
@@ -114,12 +168,24 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     let cut = Fault::client_cut(VICTIM);
     let admin = testbed.cluster.admin_client().await.unwrap();
     let at = testbed.cluster.inject(&cut).unwrap();
-    let recovery = testbed.probe().first_success(Acks::All, at, Duration::from_secs(12)).await;
-    assert!(recovery.recovered_after.values().all(Option::is_none), "Kafka must not recover by itself: {recovery:?}");
+    let recovery = testbed
+        .probe()
+        .first_success(Acks::All, at, Duration::from_secs(12))
+        .await;
+    assert!(
+        recovery.recovered_after.values().all(Option::is_none),
+        "Kafka must not recover by itself: {recovery:?}"
+    );
     let action = clock::now();
-    admin.reorder_and_elect(VICTIM, &testbed.topic).await.unwrap();
+    admin
+        .reorder_and_elect(VICTIM, &testbed.topic)
+        .await
+        .unwrap();
     println!("elect took {:?}", action.elapsed());
-    let acks_all = testbed.probe().first_success(Acks::All, action, Duration::from_secs(10)).await;
+    let acks_all = testbed
+        .probe()
+        .first_success(Acks::All, action, Duration::from_secs(10))
+        .await;
     check_recovery("client cut, acks=all after elect", &acks_all, 0.0..=3.0);
     testbed.recover(&cut, "stop").await;
 
@@ -128,16 +194,26 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     let admin = testbed.cluster.admin_client().await.unwrap();
     let at = testbed.cluster.inject(&stop).unwrap();
     let probe = testbed.probe();
-    let (acks_all, fenced) = tokio::join!(probe.first_success(Acks::All, at, Duration::from_secs(20)), async {
-        tokio::time::sleep_until((at + Duration::from_secs(1)).into()).await;
-        admin.fence(VICTIM, epoch).await
-    });
+    let (acks_all, fenced) = tokio::join!(
+        probe.first_success(Acks::All, at, Duration::from_secs(20)),
+        async {
+            tokio::time::sleep_until((at + Duration::from_secs(1)).into()).await;
+            admin.fence(VICTIM, epoch).await
+        }
+    );
     fenced.unwrap();
     check_recovery("stop, acks=all after fence at 1 s", &acks_all, 1.0..=4.0);
     testbed.cluster.heal(&stop).unwrap();
-    testbed.cluster.await_in_sync(&testbed.topic.name, Duration::from_secs(60)).await.unwrap();
+    testbed
+        .cluster
+        .await_in_sync(&testbed.topic.name, Duration::from_secs(60))
+        .await
+        .unwrap();
 
-    let report = tokio::task::spawn_blocking(|| steady.stop()).await.unwrap().unwrap();
+    let report = tokio::task::spawn_blocking(|| steady.stop())
+        .await
+        .unwrap()
+        .unwrap();
     println!(
         "steady: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap {:?}",
         report.sent,
@@ -147,27 +223,57 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         report.worst_consume_gap()
     );
     let gap = report.worst_produce_gap();
-    assert!(Duration::from_secs(6) < gap, "clients must notice the kill for more than 6 s, not {gap:?}");
+    assert!(
+        Duration::from_secs(6) < gap,
+        "clients must notice the kill for more than 6 s, not {gap:?}"
+    );
     assert!(1_000 < report.acknowledged.len(), "the load was too small");
-    let read = final_read(&testbed.cluster, &loaded, &report.acknowledged).await.unwrap();
-    println!("final read: {} records, {} lost", read.read, read.lost.len());
-    assert_eq!(read.lost, Vec::<u64>::new(), "{}", read.replica_report.join("\n"));
+    let read = final_read(&testbed.cluster, &loaded, &report.acknowledged)
+        .await
+        .unwrap();
+    println!(
+        "final read: {} records, {} lost",
+        read.read,
+        read.lost.len()
+    );
+    assert_eq!(
+        read.lost,
+        Vec::<u64>::new(),
+        "{}",
+        read.replica_report.join("\n")
+    );
     lost_records_are_detected(&testbed.cluster, &loaded, report).await;
 }
 
-/// Checks that `final_read` reports a record that was never written, and one that is not at its acknowledged offset.
+/// Checks that `final_read` reports a record that was never written, and one that is not at its
+/// acknowledged offset.
 async fn lost_records_are_detected(cluster: &Cluster, topic: &str, report: LoadReport) {
     let mut acknowledged = report.acknowledged;
-    let (moved, offset) = acknowledged.iter().find_map(|(id, location)| Some((*id, location.offset?))).unwrap();
+    let (moved, offset) = acknowledged
+        .iter()
+        .find_map(|(id, location)| Some((*id, location.offset?)))
+        .unwrap();
     acknowledged.get_mut(&moved).unwrap().offset = Some(offset + 1);
-    acknowledged.insert(u64::MAX, RecordLocation { partition: 0, offset: None });
+    acknowledged.insert(
+        u64::MAX,
+        RecordLocation {
+            partition: 0,
+            offset: None,
+        },
+    );
     let read = final_read(cluster, topic, &acknowledged).await.unwrap();
     assert_eq!(read.lost, [moved, u64::MAX]);
     let report_text = read.replica_report.join("\n");
     println!("{report_text}");
-    assert!(report_text.contains(&u64::MAX.to_string()), "the report must name the missing records: {report_text}");
+    assert!(
+        report_text.contains(&u64::MAX.to_string()),
+        "the report must name the missing records: {report_text}"
+    );
     for broker in cluster.brokers() {
-        assert!(report_text.contains(&format!("on {broker}:")), "the report must contain all replicas: {report_text}");
+        assert!(
+            report_text.contains(&format!("on {broker}:")),
+            "the report must contain all replicas: {report_text}"
+        );
     }
 }
 
@@ -179,6 +285,9 @@ async fn short_timeouts_speed_up_recovery_from_a_kill() {
     // Other brokers lead the old topic after the network faults.
     testbed.topic = create(&testbed.cluster, "kill").await;
     let at = testbed.cluster.inject(&Fault::kill(VICTIM)).unwrap();
-    let acks_all = testbed.probe().first_success(Acks::All, at, Duration::from_secs(20)).await;
+    let acks_all = testbed
+        .probe()
+        .first_success(Acks::All, at, Duration::from_secs(20))
+        .await;
     check_recovery("tuned, kill, acks=all", &acks_all, 2.0..=6.5);
 }

@@ -31,9 +31,15 @@ async fn pair() -> Pair {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let link = Link::open(&Handle::current(), listener.local_addr().unwrap()).unwrap();
     let client = connect_soon(link.address()).await;
-    // The link also connects to the server, to check whether it listens. Find the client's connection.
+    // The link also connects to the server, to check whether it listens. Find the client's
+    // connection.
     let server = answer(&listener, client).await;
-    Pair { listener, link, client: server.0, server: server.1 }
+    Pair {
+        listener,
+        link,
+        client: server.0,
+        server: server.1,
+    }
 }
 
 async fn answer(listener: &TcpListener, mut client: TcpStream) -> (TcpStream, TcpStream) {
@@ -61,7 +67,9 @@ async fn connect_soon(address: SocketAddr) -> TcpStream {
 async fn until_refused(address: SocketAddr) {
     let deadline = clock::now() + SOON;
     loop {
-        let connected = timeout(SOON, TcpStream::connect(address)).await.expect("the connection attempt ends in time");
+        let connected = timeout(SOON, TcpStream::connect(address))
+            .await
+            .expect("the connection attempt ends in time");
         match connected {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => return,
             Ok(_) | Err(_) => assert!(clock::now() < deadline, "{address} still answers"),
@@ -72,7 +80,10 @@ async fn until_refused(address: SocketAddr) {
 
 async fn receives(stream: &mut TcpStream, expected: &[u8]) {
     let mut bytes = vec![0; expected.len()];
-    timeout(SOON, stream.read_exact(&mut bytes)).await.expect("data arrives in time").unwrap();
+    timeout(SOON, stream.read_exact(&mut bytes))
+        .await
+        .expect("data arrives in time")
+        .unwrap();
     assert_eq!(bytes, expected);
 }
 
@@ -82,19 +93,33 @@ async fn receives_nothing(stream: &mut TcpStream) {
 }
 
 async fn is_reset(stream: &mut TcpStream) {
-    let end = timeout(SOON, stream.read(&mut [0; 16])).await.expect("the connection ends in time");
+    let end = timeout(SOON, stream.read(&mut [0; 16]))
+        .await
+        .expect("the connection ends in time");
     assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_and_fin_are_forwarded_in_both_directions() {
-    let Pair { mut client, mut server, link: _link, listener: _listener } = pair().await;
+    let Pair {
+        mut client,
+        mut server,
+        link: _link,
+        listener: _listener,
+    } = pair().await;
     client.write_all(b"there").await.unwrap();
     receives(&mut server, b"there").await;
     server.write_all(b"back").await.unwrap();
     receives(&mut client, b"back").await;
     server.shutdown().await.unwrap();
-    assert_eq!(timeout(SOON, client.read(&mut [0; 1])).await.unwrap().unwrap(), 0, "FIN arrives as FIN");
+    assert_eq!(
+        timeout(SOON, client.read(&mut [0; 1]))
+            .await
+            .unwrap()
+            .unwrap(),
+        0,
+        "FIN arrives as FIN"
+    );
     client.write_all(b"still").await.unwrap();
     receives(&mut server, b"still").await;
 }
@@ -106,7 +131,12 @@ async fn fin_and_rst_are_forwarded_within_5_ms() {
     let mut closes = Vec::new();
     let mut resets = Vec::new();
     for round in 0..40 {
-        let Pair { mut client, server, link: _link, listener: _listener } = pair().await;
+        let Pair {
+            mut client,
+            server,
+            link: _link,
+            listener: _listener,
+        } = pair().await;
         let times = if round % 2 == 0 {
             &mut closes
         } else {
@@ -115,21 +145,35 @@ async fn fin_and_rst_are_forwarded_within_5_ms() {
         };
         let began = clock::now();
         drop(server);
-        let end = timeout(SOON, client.read(&mut [0; 1])).await.expect("the connection ends in time");
+        let end = timeout(SOON, client.read(&mut [0; 1]))
+            .await
+            .expect("the connection ends in time");
         times.push(began.elapsed());
-        assert_eq!(end.is_err(), round % 2 == 1, "FIN must stay FIN, and RST must stay RST: {end:?}");
+        assert_eq!(
+            end.is_err(),
+            round % 2 == 1,
+            "FIN must stay FIN, and RST must stay RST: {end:?}"
+        );
     }
     for (kind, mut times) in [("FIN", closes), ("RST", resets)] {
         times.sort();
         let median = times[times.len() / 2];
-        println!("{kind} through a link: median {median:?}, worst {:?}", times.last().unwrap());
+        println!(
+            "{kind} through a link: median {median:?}, worst {:?}",
+            times.last().unwrap()
+        );
         assert!(median < Duration::from_millis(5), "{kind} took {median:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cut_link_resets_and_refuses_connections() {
-    let Pair { listener, link, mut client, mut server } = pair().await;
+    let Pair {
+        listener,
+        link,
+        mut client,
+        mut server,
+    } = pair().await;
     link.set(|mode| mode.gate = Gate::Cut);
     is_reset(&mut client).await;
     is_reset(&mut server).await;
@@ -143,14 +187,22 @@ async fn cut_link_resets_and_refuses_connections() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frozen_link_holds_back_data_until_it_opens() {
-    let Pair { link, mut client, mut server, listener: _listener } = pair().await;
+    let Pair {
+        link,
+        mut client,
+        mut server,
+        listener: _listener,
+    } = pair().await;
     link.set(|mode| mode.gate = Gate::Frozen(Direction::Both));
     client.write_all(b"held").await.unwrap();
     receives_nothing(&mut server).await;
     server.write_all(b"too").await.unwrap();
     receives_nothing(&mut client).await;
     let connection = timeout(SILENCE, TcpStream::connect(link.address())).await;
-    assert!(connection.is_err(), "a new connection must hang: {connection:?}");
+    assert!(
+        connection.is_err(),
+        "a new connection must hang: {connection:?}"
+    );
     link.set(|mode| mode.gate = Gate::Open);
     receives(&mut server, b"held").await;
     receives(&mut client, b"too").await;
@@ -159,10 +211,18 @@ async fn frozen_link_holds_back_data_until_it_opens() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn link_can_be_frozen_in_one_direction() {
     for direction in [Direction::Outbound, Direction::Inbound] {
-        let Pair { link, client, server, listener: _listener } = pair().await;
+        let Pair {
+            link,
+            client,
+            server,
+            listener: _listener,
+        } = pair().await;
         link.set(|mode| mode.gate = Gate::Frozen(direction));
-        let (mut sending, mut frozen) =
-            if direction == Direction::Outbound { (client, server) } else { (server, client) };
+        let (mut sending, mut frozen) = if direction == Direction::Outbound {
+            (client, server)
+        } else {
+            (server, client)
+        };
         sending.write_all(b"heard").await.unwrap();
         receives(&mut frozen, b"heard").await;
         frozen.write_all(b"lost").await.unwrap();
@@ -172,7 +232,12 @@ async fn link_can_be_frozen_in_one_direction() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frozen_link_hides_the_death_of_its_server() {
-    let Pair { link, mut client, server, listener } = pair().await;
+    let Pair {
+        link,
+        mut client,
+        server,
+        listener,
+    } = pair().await;
     link.set(|mode| mode.gate = Gate::Frozen(Direction::Both));
     server.set_zero_linger().unwrap();
     drop(server);
@@ -185,11 +250,22 @@ async fn frozen_link_hides_the_death_of_its_server() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn link_refuses_connections_while_its_server_is_down() {
-    let Pair { listener, link, mut client, server } = pair().await;
+    let Pair {
+        listener,
+        link,
+        mut client,
+        server,
+    } = pair().await;
     let address = listener.local_addr().unwrap();
     drop(listener);
     drop(server);
-    assert_eq!(timeout(SOON, client.read(&mut [0; 1])).await.unwrap().unwrap_or(0), 0);
+    assert_eq!(
+        timeout(SOON, client.read(&mut [0; 1]))
+            .await
+            .unwrap()
+            .unwrap_or(0),
+        0
+    );
     until_refused(link.address()).await;
     let listener = TcpListener::bind(address).await.unwrap();
     let client = connect_soon(link.address()).await;
@@ -198,7 +274,12 @@ async fn link_refuses_connections_while_its_server_is_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delay_and_bandwidth_limit_slow_down_data() {
-    let Pair { link, mut client, mut server, listener: _listener } = pair().await;
+    let Pair {
+        link,
+        mut client,
+        mut server,
+        listener: _listener,
+    } = pair().await;
     let delay = Duration::from_millis(60);
     link.set(|mode| mode.delay = delay);
     let began = clock::now();
@@ -217,7 +298,12 @@ async fn delay_and_bandwidth_limit_slow_down_data() {
         client
     });
     receives(&mut server, &[7; 60_000]).await;
-    // At 100 kB/s, 60 kB take 600 ms. The link pauses after each chunk of 16 KiB, so the last pause does not count.
-    assert!(Duration::from_millis(400) <= began.elapsed(), "{:?}", began.elapsed());
+    // At 100 kB/s, 60 kB take 600 ms. The link pauses after each chunk of 16 KiB, so the last pause
+    // does not count.
+    assert!(
+        Duration::from_millis(400) <= began.elapsed(),
+        "{:?}",
+        began.elapsed()
+    );
     drop(sending.await.unwrap());
 }

@@ -1,4 +1,5 @@
-//! Tests of the lab itself: its proxies, faults and real clusters. They need Java, and Maven for the first run.
+//! Tests of the lab itself: its proxies, faults and real clusters. They need Java, and Maven for
+//! the first run.
 #![cfg(test)]
 
 #[path = "../../../common/alone.rs"]

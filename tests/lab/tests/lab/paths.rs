@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Connection, Endpoint, Options, Rights, TopicFilter, TopicView};
+use tanist::adapters::kafka::wire::{
+    Connection, Endpoint, Options, Rights, TopicFilter, TopicView,
+};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Cluster, Fault, Listener};
 
@@ -11,11 +13,12 @@ const FAULTY: BrokerId = BrokerId(1);
 const HEALTHY: BrokerId = BrokerId(2);
 /// Longer than any step takes.
 const SOON: Duration = Duration::from_secs(20);
-/// How long all writes must fail. Shorter than the replica lag limit, after which the ISR shrinks and writes succeed
-/// again.
+/// How long all writes must fail. Shorter than the replica lag limit, after which the ISR shrinks
+/// and writes succeed again.
 const SILENCE: Duration = Duration::from_millis(1_500);
 
-/// Needs a cluster with shorter timeouts. Afterwards the cluster is healthy, but other brokers lead the topic.
+/// Needs a cluster with shorter timeouts. Afterwards the cluster is healthy, but other brokers lead
+/// the topic.
 pub(crate) async fn network_faults_take_effect_and_heal(cluster: &Cluster, topic: &TopicView) {
     delay_slows_down_answers(cluster).await;
     bandwidth_limit_slows_down_answers(cluster).await;
@@ -25,8 +28,16 @@ pub(crate) async fn network_faults_take_effect_and_heal(cluster: &Cluster, topic
 
 async fn open(cluster: &Cluster, broker: BrokerId) -> Connection {
     let address = cluster.broker_address(broker, Listener::Clients).unwrap();
-    let options = Options { connect_within: SOON, ..Options::new(Rights::ReadOnly) };
-    Connection::open(&Endpoint::new(address.ip().to_string(), address.port()), &options).await.unwrap()
+    let options = Options {
+        connect_within: SOON,
+        ..Options::new(Rights::ReadOnly)
+    };
+    Connection::open(
+        &Endpoint::new(address.ip().to_string(), address.port()),
+        &options,
+    )
+    .await
+    .unwrap()
 }
 
 /// Sends two requests over one connection. Returns how long both answers took.
@@ -57,12 +68,22 @@ async fn check_slowdown(cluster: &Cluster, fault: &str, at_least: Duration) {
 
 async fn delay_slows_down_answers(cluster: &Cluster) {
     // Both answers are delayed in both directions.
-    check_slowdown(cluster, "client-delay b1 from clients 300ms", 4 * Duration::from_millis(300)).await;
+    check_slowdown(
+        cluster,
+        "client-delay b1 from clients 300ms",
+        4 * Duration::from_millis(300),
+    )
+    .await;
 }
 
 async fn bandwidth_limit_slows_down_answers(cluster: &Cluster) {
     // The first answer has some hundred bytes, and the second one has to wait for them.
-    check_slowdown(cluster, "client-limit b1 from clients 200B/s", Duration::from_secs(1)).await;
+    check_slowdown(
+        cluster,
+        "client-limit b1 from clients 200B/s",
+        Duration::from_secs(1),
+    )
+    .await;
 }
 
 async fn recovery_time(
@@ -73,17 +94,27 @@ async fn recovery_time(
     watch: Duration,
 ) -> Option<Duration> {
     let partitions = i32::try_from(topic.partitions.len()).unwrap();
-    Probe::new(cluster.bootstrap(Listener::Clients), &topic.name, partitions)
-        .first_success(acks, from, watch)
-        .await
-        .worst()
+    Probe::new(
+        cluster.bootstrap(Listener::Clients),
+        &topic.name,
+        partitions,
+    )
+    .first_success(acks, from, watch)
+    .await
+    .worst()
 }
 
 async fn leader_without_followers_fails_acks_all(cluster: &Cluster, topic: &TopicView) {
     let fault: Fault = "replication-freeze b1".parse().unwrap();
     let at = cluster.inject(&fault).unwrap();
-    assert!(recovery_time(cluster, topic, Acks::Leader, at, SOON).await.is_some(), "clients must reach the leader");
-    // Do not measure from the fault on, because followers may have fetched some records just before it.
+    assert!(
+        recovery_time(cluster, topic, Acks::Leader, at, SOON)
+            .await
+            .is_some(),
+        "clients must reach the leader"
+    );
+    // Do not measure from the fault on, because followers may have fetched some records just before
+    // it.
     let later = clock::now();
     assert_eq!(
         recovery_time(cluster, topic, Acks::All, later, SILENCE).await,
@@ -94,7 +125,10 @@ async fn leader_without_followers_fails_acks_all(cluster: &Cluster, topic: &Topi
     let healed = clock::now();
     let took = recovery_time(cluster, topic, Acks::All, healed, SOON).await;
     println!("{fault}: acks=all {took:?} after it was healed");
-    assert!(took.is_some(), "acks=all must succeed after {fault} has ended");
+    assert!(
+        took.is_some(),
+        "acks=all must succeed after {fault} has ended"
+    );
     cluster.await_in_sync(&topic.name, SOON).await.unwrap();
 }
 
@@ -102,7 +136,11 @@ async fn broker_without_controllers_loses_leadership(cluster: &Cluster, topic: &
     let fault: Fault = "controller-freeze b1".parse().unwrap();
     let at = cluster.inject(&fault).unwrap();
     let partitions = topic.partitions.len();
-    assert_eq!(led_partitions(cluster, topic).await, partitions, "{FAULTY} must lead all partitions before the fault");
+    assert_eq!(
+        led_partitions(cluster, topic).await,
+        partitions,
+        "{FAULTY} must lead all partitions before the fault"
+    );
     while 0 < led_partitions(cluster, topic).await {
         assert!(at.elapsed() < SOON, "{fault} has no effect");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -113,11 +151,18 @@ async fn broker_without_controllers_loses_leadership(cluster: &Cluster, topic: &
     println!("{fault}: in sync again {:?} after the fault", at.elapsed());
 }
 
-/// Returns how many partitions the faulty broker leads, according to a healthy one. The metadata of the faulty broker
-/// is outdated.
+/// Returns how many partitions the faulty broker leads, according to a healthy one. The metadata of
+/// the faulty broker is outdated.
 async fn led_partitions(cluster: &Cluster, topic: &TopicView) -> usize {
     let names = [topic.name.clone()];
-    let metadata = open(cluster, HEALTHY).await.topology(TopicFilter::Named(&names), SOON).await.unwrap().body;
+    let metadata = open(cluster, HEALTHY)
+        .await
+        .topology(TopicFilter::Named(&names), SOON)
+        .await
+        .unwrap()
+        .body;
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.filter(|partition| partition.leader == Some(FAULTY.0)).count()
+    partitions
+        .filter(|partition| partition.leader == Some(FAULTY.0))
+        .count()
 }

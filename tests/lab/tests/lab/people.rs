@@ -14,11 +14,19 @@ use crate::alone::alone;
 const PATIENCE: Duration = Duration::from_secs(180);
 
 fn lab(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tanist-lab")).args(arguments).stdin(Stdio::null()).output().unwrap()
+    Command::new(env!("CARGO_BIN_EXE_tanist-lab"))
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .unwrap()
 }
 
 fn output_text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 fn alive(pid: u32) -> bool {
@@ -38,7 +46,15 @@ async fn until(awaited: &str, mut holds: impl FnMut() -> bool) {
 async fn up(dir: &str, arguments: &[&str]) -> (Child, Description) {
     // `setpriv` kills it together with the test's thread if an assertion fails.
     let mut up = Command::new("setpriv")
-        .args(["--pdeathsig", "KILL", "--", env!("CARGO_BIN_EXE_tanist-lab"), "up", "--dir", dir])
+        .args([
+            "--pdeathsig",
+            "KILL",
+            "--",
+            env!("CARGO_BIN_EXE_tanist-lab"),
+            "up",
+            "--dir",
+            dir,
+        ])
         .args(arguments)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -60,31 +76,76 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
     let dir = folder.path().to_str().unwrap();
     let (mut up, description) = up(dir, &["--kafka", "4.1.0", "--combined", "--tuned"]).await;
     assert_eq!(description.kafka, "4.1.0");
-    let pids: Vec<u32> = description.brokers.iter().map(|broker| broker.pid.unwrap()).collect();
+    let pids: Vec<u32> = description
+        .brokers
+        .iter()
+        .map(|broker| broker.pid.unwrap())
+        .collect();
     assert_eq!(pids.len(), 3);
 
-    let created = lab(&["topic", dir, "orders", "--partitions", "3", "--leader", "b2"]);
+    let created = lab(&[
+        "topic",
+        dir,
+        "orders",
+        "--partitions",
+        "3",
+        "--leader",
+        "b2",
+    ]);
     assert!(created.status.success(), "{}", output_text(&created));
     let killed = lab(&["fault", dir, "kill b1"]);
     assert!(killed.status.success(), "{}", output_text(&killed));
     until("b1 to exit", || !alive(pids[0])).await;
-    let temporary = lab(&["fault", dir, "client-cut b2", "--after", "10ms", "--duration", "50ms"]);
-    assert!(output_text(&temporary).contains("injected and healed: client-cut b2"), "{}", output_text(&temporary));
+    let temporary = lab(&[
+        "fault",
+        dir,
+        "client-cut b2",
+        "--after",
+        "10ms",
+        "--duration",
+        "50ms",
+    ]);
+    assert!(
+        output_text(&temporary).contains("injected and healed: client-cut b2"),
+        "{}",
+        output_text(&temporary)
+    );
     let refused = lab(&["fault", dir, "disk-freeze b2"]);
     assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
-    assert!(output_text(&refused).contains("--freezable-disks"), "{}", output_text(&refused));
+    assert!(
+        output_text(&refused).contains("--freezable-disks"),
+        "{}",
+        output_text(&refused)
+    );
     let simulated = lab(&["fault", dir, "disk-fail b2"]);
-    assert!(output_text(&simulated).contains("only simulated clusters"), "{}", output_text(&simulated));
-    assert_eq!(lab(&["fault", dir, "maim b2"]).status.code(), Some(2), "an unknown fault is wrong usage");
+    assert!(
+        output_text(&simulated).contains("only simulated clusters"),
+        "{}",
+        output_text(&simulated)
+    );
+    assert_eq!(
+        lab(&["fault", dir, "maim b2"]).status.code(),
+        Some(2),
+        "an unknown fault is wrong usage"
+    );
     assert!(output_text(&lab(&["status", dir])).contains("active faults: kill b1"));
     let healed = lab(&["heal", dir]);
-    assert!(output_text(&healed).contains("healed: kill b1"), "{}", output_text(&healed));
-    let new_pid = Description::read(Path::new(dir)).unwrap().brokers[0].pid.unwrap();
+    assert!(
+        output_text(&healed).contains("healed: kill b1"),
+        "{}",
+        output_text(&healed)
+    );
+    let new_pid = Description::read(Path::new(dir)).unwrap().brokers[0]
+        .pid
+        .unwrap();
     assert_ne!(new_pid, pids[0]);
 
     up.kill().unwrap();
     up.wait().unwrap();
-    until("all brokers to exit with the lab", || ![new_pid, pids[1], pids[2]].into_iter().any(alive)).await;
+    until("all brokers to exit with the lab", || {
+        ![new_pid, pids[1], pids[2]].into_iter().any(alive)
+    })
+    .await;
     assert_eq!(lab(&["status", "/nowhere"]).status.code(), Some(2));
 }
 
@@ -96,16 +157,40 @@ async fn kafka_3_9_runs_until_the_down_command() {
     let dir = folder.path().to_str().unwrap();
     let (mut up, description) = up(dir, &["--kafka", "3.9.1", "--combined"]).await;
     assert_eq!(description.kafka, "3.9.1");
-    let created = lab(&["topic", dir, "orders", "--partitions", "3", "--leader", "b1"]);
+    let created = lab(&[
+        "topic",
+        dir,
+        "orders",
+        "--partitions",
+        "3",
+        "--leader",
+        "b1",
+    ]);
     assert!(created.status.success(), "{}", output_text(&created));
     let listener = Listener::Tanist(NodeId(1)).to_string();
-    let probe = Probe::new(description.brokers.iter().map(|broker| broker.listeners[&listener]).collect(), "orders", 3);
-    let recovery = probe.first_success(Acks::All, clock::now(), Duration::from_secs(20)).await;
+    let probe = Probe::new(
+        description
+            .brokers
+            .iter()
+            .map(|broker| broker.listeners[&listener])
+            .collect(),
+        "orders",
+        3,
+    );
+    let recovery = probe
+        .first_success(Acks::All, clock::now(), Duration::from_secs(20))
+        .await;
     assert!(recovery.worst().is_some(), "{recovery:?}");
 
     let down = lab(&["down", dir]);
     assert!(down.status.success(), "{}", output_text(&down));
     until("the lab to exit", || up.try_wait().unwrap().is_some()).await;
     assert!(up.wait().unwrap().success());
-    assert!(!description.brokers.iter().any(|broker| alive(broker.pid.unwrap())), "a broker is still running");
+    assert!(
+        !description
+            .brokers
+            .iter()
+            .any(|broker| alive(broker.pid.unwrap())),
+        "a broker is still running"
+    );
 }

@@ -1,16 +1,18 @@
-//! Collects the problems of all families. This is a pure function of the snapshot and the replicated state.
+//! Collects the problems of all families. This is a pure function of the snapshot and the
+//! replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::brokers::{
-    connection_problem, outage_problem, pause_problems, probe_errors, recovered_problems, slow_answer_problem,
+    connection_problem, outage_problem, pause_problems, probe_errors, recovered_problems,
+    slow_answer_problem,
 };
 use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
 use super::partitions::{
-    broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem, lost_replicas_problem,
-    responsible_alert, spare_copy_problem,
+    broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
+    lost_replicas_problem, responsible_alert, spare_copy_problem,
 };
 use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
 use super::tanist::{login_problems, tanist_problems};
@@ -24,30 +26,54 @@ use tanist_model::restart::RestartStatus;
 use tanist_model::topology::Topology;
 use tanist_text::render::alerts::{no_majority, nothing_recorded, stopped_restart};
 
-/// How long a rolling restart may stay stopped before that is a ticket. A person who watches it reacts sooner.
+/// How long a rolling restart may stay stopped before that is a ticket. A person who watches it
+/// reacts sooner.
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
 /// Returns all problems that people should know if they last.
 pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<AlertProblem> {
-    let JudgedTopology { failures, unhealthy, lost_replicas, .. } = judged;
-    let Situation { snapshot, state, minority, .. } = situation;
+    let JudgedTopology {
+        failures,
+        unhealthy,
+        lost_replicas,
+        ..
+    } = judged;
+    let Situation {
+        snapshot,
+        state,
+        minority,
+        ..
+    } = situation;
     let mut problems = Vec::new();
     let mut unexplained = Vec::new();
     let mut affected: BTreeMap<IncidentId, Vec<&UnhealthyPartition>> = BTreeMap::new();
     let maintenance = &snapshot.constraints.maintenance;
-    for partition in unhealthy.iter().filter(|partition| !lacks_only(partition, maintenance)) {
+    for partition in unhealthy
+        .iter()
+        .filter(|partition| !lacks_only(partition, maintenance))
+    {
         match responsible_alert(partition, situation) {
             Some(alert) => affected.entry(alert).or_default().push(partition),
             None => unexplained.push(partition),
         }
     }
-    let offline = || unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
-    let without_leaders: BTreeSet<BrokerId> = offline().flat_map(|partition| &partition.missing).copied().collect();
+    let offline = || {
+        unhealthy
+            .iter()
+            .filter(|partition| partition.availability == Availability::NoLeader)
+    };
+    let without_leaders: BTreeSet<BrokerId> = offline()
+        .flat_map(|partition| &partition.missing)
+        .copied()
+        .collect();
     let connections = connection_problem(situation);
     let mut outages: Outages<'_> = BTreeMap::new();
     for (id, incident) in &state.incidents {
         if !maintenance.contains(&incident.finding.broker) {
-            outages.entry(incident.alert).or_default().push((*id, incident));
+            outages
+                .entry(incident.alert)
+                .or_default()
+                .push((*id, incident));
         }
     }
     for (alert, incidents) in &outages {
@@ -65,38 +91,64 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         if affected.is_empty() && incidents.iter().all(is_explained) {
             continue;
         }
-        problems.push(outage_problem(situation, *alert, incidents, affected, &without_leaders));
+        problems.push(outage_problem(
+            situation,
+            *alert,
+            incidents,
+            affected,
+            &without_leaders,
+        ));
     }
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
     // If a partition has lost replicas, the settings of its topic are not the reason.
     let lost_by_broker = state.lost_replicas(&snapshot.topology);
-    let has_lost = |id| lost_replicas.contains_key(id) || lost_by_broker.values().any(|lost| lost.contains(id));
+    let has_lost = |id| {
+        lost_replicas.contains_key(id) || lost_by_broker.values().any(|lost| lost.contains(id))
+    };
     unexplained.retain(|partition| !has_lost(&partition.id));
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
-    problems.extend(lost_by_broker.iter().map(|(broker, lost)| broker_lost_replicas_problem(situation, *broker, lost)));
+    problems.extend(
+        lost_by_broker
+            .iter()
+            .map(|(broker, lost)| broker_lost_replicas_problem(situation, *broker, lost)),
+    );
     problems.extend(lost_records_problem(situation));
     problems.extend(pause_problems(situation));
     problems.extend(slow_answer_problem(situation));
     problems.extend(tanist_problems(situation));
     // If clients cannot connect either, that alert contains the reasons.
-    problems.extend(login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN));
+    problems.extend(
+        login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN),
+    );
     problems.extend(connections);
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
     problems.extend(broken_rules(situation));
-    if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status) {
-        problems.push(AlertProblem::ticket("restart", stopped_restart(why), RESTART_STOPPED_MAX));
+    if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status)
+    {
+        problems.push(AlertProblem::ticket(
+            "restart",
+            stopped_restart(why),
+            RESTART_STOPPED_MAX,
+        ));
     }
     problems.extend(throttle_problem(situation));
     problems.extend(
-        situation.group_alerts.iter().map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
+        situation
+            .group_alerts
+            .iter()
+            .map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
     );
     if let Some(reachable) = minority {
         let snapshot = situation.snapshot;
         let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
-        let text = if reaches_majority { nothing_recorded(snapshot.taken_by) } else { no_majority(reachable) };
+        let text = if reaches_majority {
+            nothing_recorded(snapshot.taken_by)
+        } else {
+            no_majority(reachable)
+        };
         problems.push(AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER));
     }
     problems

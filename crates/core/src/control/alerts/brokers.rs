@@ -1,14 +1,17 @@
-//! Alerts about brokers: outages, pauses, slow answers and new connections, and about Kafka's controllers.
+//! Alerts about brokers: outages, pauses, slow answers and new connections, and about Kafka's
+//! controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::partitions::affected_partitions;
-use super::problem::{AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation};
+use super::problem::{
+    AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
+};
 use crate::control::state::{Incident, State};
 use crate::decide::detect::{
-    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing, led_alone,
-    new_connection_error, slow_answers,
+    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable,
+    keeps_pausing, led_alone, new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
@@ -24,18 +27,19 @@ use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use tanist_text::render::alerts::{
-    AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail,
-    outage, pauses, recovered, slow_brokers,
+    AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down,
+    new_connections_fail, outage, pauses, recovered, slow_brokers,
 };
 
 /// A failover by Tanist takes less than this.
 const FAILOVER_TIME: Duration = Duration::from_secs(2);
 
-/// How long a broker that was shut down may leave partitions without a leader before somebody is paged.
-/// A planned restart takes less.
+/// How long a broker that was shut down may leave partitions without a leader before somebody is
+/// paged. A planned restart takes less.
 const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
 
-/// How long a broker or controller may stay away until that is a ticket, and a broker after a controlled shutdown.
+/// How long a broker or controller may stay away until that is a ticket, and a broker after a
+/// controlled shutdown.
 const DOWN_MAX: Duration = Duration::from_mins(5);
 
 const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
@@ -49,12 +53,16 @@ const SLOW_MAX: Duration = Duration::from_mins(1);
 /// How long a reassignment may wait for a broker that is down.
 const STUCK_MAX: Duration = Duration::from_secs(40);
 
-/// How many stable periods a failback may wait. One is normal, and a second one means that the broker failed again for a
-/// moment.
+/// How many stable periods a failback may wait. One is normal, and a second one means that the
+/// broker failed again for a moment.
 const FAILBACK_PERIODS_MAX: u32 = 3;
 
 /// Describes brokers whose incidents have ended. Their alerts end soon.
-pub(super) fn recovered_problems(state: &State, topology: &Topology, outages: &Outages<'_>) -> Vec<AlertProblem> {
+pub(super) fn recovered_problems(
+    state: &State,
+    topology: &Topology,
+    outages: &Outages<'_>,
+) -> Vec<AlertProblem> {
     let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
     for (broker, closed) in &state.closed_incidents {
         if topology.brokers.contains_key(broker) && !outages.contains_key(&closed.alert) {
@@ -71,8 +79,8 @@ pub(super) fn recovered_problems(state: &State, topology: &Topology, outages: &O
     brokers.into_iter().map(problem).collect()
 }
 
-/// Describes failures that began together. `without_leaders` are the brokers with outdated replicas of partitions that
-/// have no leader.
+/// Describes failures that began together. `without_leaders` are the brokers with outdated replicas
+/// of partitions that have no leader.
 pub(super) fn outage_problem(
     situation: Situation<'_>,
     alert: IncidentId,
@@ -84,29 +92,63 @@ pub(super) fn outage_problem(
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
     let incidents = incidents.as_slice();
-    let mut brokers: Vec<FailedBroker> =
-        incidents.iter().map(|(id, incident)| failed_broker(*id, incident, situation)).collect();
+    let mut brokers: Vec<FailedBroker> = incidents
+        .iter()
+        .map(|(id, incident)| failed_broker(*id, incident, situation))
+        .collect();
     for failed in &mut brokers {
         // The brokers that had taken over have failed since.
-        if matches!(failed.response, Response::FailedOver { .. }) && without_leaders.contains(&failed.broker) {
+        if matches!(failed.response, Response::FailedOver { .. })
+            && without_leaders.contains(&failed.broker)
+        {
             failed.response = Response::None;
         }
     }
-    let partitions =
-        AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
+    let partitions = AffectedPartitions {
+        reassigning: stuck_reassignments(&brokers, situation),
+        ..affected_partitions(unhealthy)
+    };
     let levels = outage_levels(situation, incidents, &brokers, &partitions);
     // What is over does not make a new failure older.
     let is_open = |failed: &FailedBroker| failed.recovery == Recovery::Down;
-    let lasting = incidents.iter().zip(&brokers).filter(|(_, failed)| is_open(failed));
-    let since_wall_ms = lasting.map(|((_, incident), _)| incident.began_wall_ms).min();
-    let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
-    let report = Outage { brokers, partitions, errors, topology: &snapshot.topology };
-    AlertProblem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
+    let lasting = incidents
+        .iter()
+        .zip(&brokers)
+        .filter(|(_, failed)| is_open(failed));
+    let since_wall_ms = lasting
+        .map(|((_, incident), _)| incident.began_wall_ms)
+        .min();
+    let errors = incidents
+        .iter()
+        .flat_map(|(_, incident)| probe_errors(incident))
+        .collect();
+    let report = Outage {
+        brokers,
+        partitions,
+        errors,
+        topology: &snapshot.topology,
+    };
+    AlertProblem {
+        key: alert.to_string(),
+        incident: Some(alert),
+        text: outage(&report),
+        since_wall_ms,
+        levels,
+    }
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.
-fn failed_broker<'a>(id: IncidentId, incident: &'a Incident, situation: Situation<'a>) -> FailedBroker<'a> {
-    let Situation { snapshot, state, policy, .. } = situation;
+fn failed_broker<'a>(
+    id: IncidentId,
+    incident: &'a Incident,
+    situation: Situation<'a>,
+) -> FailedBroker<'a> {
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
     let broker = incident.finding.broker;
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
     let found = detect_broker(broker, snapshot, policy);
@@ -114,24 +156,34 @@ fn failed_broker<'a>(id: IncidentId, incident: &'a Incident, situation: Situatio
     let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
     let has_other_problem = |finding: &Finding| {
         finding.kind.is_gray()
-            || matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning)
+            || matches!(
+                finding.kind,
+                FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning
+            )
     };
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
-    let unreplicated_records =
-        has_lost_followers(&incident.finding, snapshot).then(|| unreplicated_records(broker, situation));
-    // What is not known must not count as repaired. A trial that has failed after a crash has a text of its own.
+    let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
+        .then(|| unreplicated_records(broker, situation));
+    // What is not known must not count as repaired. A trial that has failed after a crash has a
+    // text of its own.
     let record = state.brokers.get(&broker);
-    let has_only_failed_trial =
-        !incident.finding.kind.is_gray() && record.is_some_and(|record| record.failed_trial().is_some());
-    let awaits_proof = found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
-    let still_lags = incident.finding.kind == FindingKind::SlowFollower && !is_in_sync(broker, &snapshot.topology);
+    let has_only_failed_trial = !incident.finding.kind.is_gray()
+        && record.is_some_and(|record| record.failed_trial().is_some());
+    let awaits_proof =
+        found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
+    let still_lags = incident.finding.kind == FindingKind::SlowFollower
+        && !is_in_sync(broker, &snapshot.topology);
 
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
-        Some(finding) if !keeps_pausing || FENCED_WITHIN < finding.unreachable_for => Recovery::Down,
+        Some(finding) if !keeps_pausing || FENCED_WITHIN < finding.unreachable_for => {
+            Recovery::Down
+        }
         _ if keeps_pausing => Recovery::Pausing,
         _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
-        _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
+        _ if is_in_sync(broker, &snapshot.topology)
+            && !state.lacks_replicas(broker, &snapshot.topology) =>
+        {
             Recovery::InSync
         }
         _ => Recovery::CatchingUp,
@@ -146,20 +198,40 @@ fn failed_broker<'a>(id: IncidentId, incident: &'a Incident, situation: Situatio
         recovery,
         isolation: record.and_then(|record| record.isolation),
         unreplicated_records,
-        data: if kind.has_stopped() || kind.hangs() { broker_data(broker, situation) } else { BrokerData::Copied },
+        data: if kind.has_stopped() || kind.hangs() {
+            broker_data(broker, situation)
+        } else {
+            BrokerData::Copied
+        },
     }
 }
 
 /// Returns whether a broker's disks may be needed.
 ///
-/// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker answers.
-fn broker_data(broker: BrokerId, Situation { snapshot, policy, .. }: Situation<'_>) -> BrokerData {
+/// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
+/// answers.
+fn broker_data(
+    broker: BrokerId,
+    Situation {
+        snapshot, policy, ..
+    }: Situation<'_>,
+) -> BrokerData {
     let topology = &snapshot.topology;
-    let others = topology.brokers.keys().copied().filter(|other| *other != broker);
-    let working: BTreeSet<BrokerId> = others.filter(|other| answers(*other, snapshot, policy)).collect();
+    let others = topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|other| *other != broker);
+    let working: BTreeSet<BrokerId> = others
+        .filter(|other| answers(*other, snapshot, policy))
+        .collect();
 
     let mut data = BrokerData::Copied;
-    for partition in topology.partitions.values().filter(|partition| partition.replicas.contains(&broker)) {
+    for partition in topology
+        .partitions
+        .values()
+        .filter(|partition| partition.replicas.contains(&broker))
+    {
         let copies = partition.complete_copies();
         if copies.iter().eq([&broker]) {
             return BrokerData::LastCopy;
@@ -171,28 +243,56 @@ fn broker_data(broker: BrokerId, Situation { snapshot, policy, .. }: Situation<'
     data
 }
 
-/// Returns how many records no other replica has, at least, in the partitions that a broker leads alone.
-fn unreplicated_records(leader: BrokerId, Situation { snapshot, readings, .. }: Situation<'_>) -> u64 {
+/// Returns how many records no other replica has, at least, in the partitions that a broker leads
+/// alone.
+fn unreplicated_records(
+    leader: BrokerId,
+    Situation {
+        snapshot, readings, ..
+    }: Situation<'_>,
+) -> u64 {
     let of_partition = |(id, partition): (&PartitionId, &Partition)| {
         let end = |broker: &BrokerId| Some(readings.log_ends.get(broker)?.get(id)?.0.offset.0);
-        let copied = partition.replicas.iter().filter(|replica| **replica != leader).filter_map(end).max()?;
+        let copied = partition
+            .replicas
+            .iter()
+            .filter(|replica| **replica != leader)
+            .filter_map(end)
+            .max()?;
         Some(end(&leader)?.saturating_sub(copied))
     };
-    led_alone(leader, &snapshot.topology).filter_map(of_partition).fold(0, u64::saturating_add)
+    led_alone(leader, &snapshot.topology)
+        .filter_map(of_partition)
+        .fold(0, u64::saturating_add)
 }
 
-/// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
-/// that broker repairs the partition.
+/// Returns the partitions whose move cannot end until a broker that is down returns. A move that
+/// replaces the replica on that broker repairs the partition.
 fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> PartitionSet {
-    let Situation { snapshot, readings, .. } = situation;
+    let Situation {
+        snapshot, readings, ..
+    } = situation;
     let ongoing = readings.reassigning.iter().flat_map(|(_, ongoing)| ongoing);
-    let down = || brokers.iter().filter(|broker| broker.recovery == Recovery::Down).map(|broker| broker.broker);
+    let down = || {
+        brokers
+            .iter()
+            .filter(|broker| broker.recovery == Recovery::Down)
+            .map(|broker| broker.broker)
+    };
     let waits = |(id, ongoing): &(&PartitionId, &OngoingReassignment)| {
-        let in_sync = snapshot.topology.partitions.get(id).map(|partition| &partition.isr);
-        let must_copy = |broker| ongoing.adding.contains(&broker) || !readings.moves_end_without_other_replicas();
-        let stays = |broker| ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
-        let is_needed =
-            |broker| stays(broker) && must_copy(broker) && in_sync.is_some_and(|isr| !isr.contains(&broker));
+        let in_sync = snapshot
+            .topology
+            .partitions
+            .get(id)
+            .map(|partition| &partition.isr);
+        let must_copy = |broker| {
+            ongoing.adding.contains(&broker) || !readings.moves_end_without_other_replicas()
+        };
+        let stays =
+            |broker| ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
+        let is_needed = |broker| {
+            stays(broker) && must_copy(broker) && in_sync.is_some_and(|isr| !isr.contains(&broker))
+        };
         snapshot.reassigning.contains(id) && down().any(is_needed)
     };
     ongoing.filter(waits).map(|(id, _)| *id).collect()
@@ -201,23 +301,52 @@ fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> Pa
 /// Returns why nodes cannot judge the broker.
 pub(super) fn probe_errors(incident: &Incident) -> impl Iterator<Item = ProbeError> {
     let is_unknown = incident.finding.kind == FindingKind::Unknown;
-    incident.finding.votes.values().filter_map(move |vote| match vote.ballot {
-        Ballot::Unavailable(error) if is_unknown && error != ProbeError::NotTried => Some(error),
-        _ => None,
-    })
+    incident
+        .finding
+        .votes
+        .values()
+        .filter_map(move |vote| match vote.ballot {
+            Ballot::Unavailable(error) if is_unknown && error != ProbeError::NotTried => {
+                Some(error)
+            }
+            _ => None,
+        })
 }
 
 /// Returns what Tanist does about one broker. What needs a person comes first.
-fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situation: Situation<'a>) -> Response<'a> {
-    let Situation { state, snapshot, policy, .. } = situation;
+fn response<'a>(
+    id: IncidentId,
+    incident: &'a Incident,
+    recovery: Recovery,
+    situation: Situation<'a>,
+) -> Response<'a> {
+    let Situation {
+        state,
+        snapshot,
+        policy,
+        ..
+    } = situation;
     let broker = incident.finding.broker;
     let is_down = recovery == Recovery::Down;
     let record = state.brokers.get(&broker);
     let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
-        let is_failover = matches!(pending.plan.origin, Origin::Finding { kind: FindingKind::FollowersCutOff, .. });
-        return Response::AwaitsApproval(*plan, if is_failover { incident.finding.acks_one_records() } else { 0 });
+        let is_failover = matches!(
+            pending.plan.origin,
+            Origin::Finding {
+                kind: FindingKind::FollowersCutOff,
+                ..
+            }
+        );
+        return Response::AwaitsApproval(
+            *plan,
+            if is_failover {
+                incident.finding.acks_one_records()
+            } else {
+                0
+            },
+        );
     }
     if let Some(why) = &incident.inaction
         && (is_down
@@ -230,46 +359,69 @@ fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situ
     if record.is_some_and(|record| record.failed_trial().is_some()) {
         return Response::FailbackFailed;
     }
-    // Once the broker is back, only a failback that has just failed matters. Every later decision sets `inaction`.
+    // Once the broker is back, only a failback that has just failed matters. Every later decision
+    // sets `inaction`.
     if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
         return Response::PlanFailed;
     }
-    // If partitions have lost replicas, the failback waits for those, and they have an alert of their own. It also waits
-    // for open requests, and so would an undo.
+    // If partitions have lost replicas, the failback waits for those, and they have an alert of
+    // their own. It also waits for open requests, and so would an undo.
     if !is_down
         && !has_open_requests
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
     {
-        return Response::WillFailBack { stable_time: policy.act.failback_after };
+        return Response::WillFailBack {
+            stable_time: policy.act.failback_after,
+        };
     }
 
     let partitions = incident.finding.leaders_to_replace();
-    incident.failed_over_after.map_or(Response::None, |after| Response::FailedOver { partitions, after })
+    incident
+        .failed_over_after
+        .map_or(Response::None, |after| Response::FailedOver {
+            partitions,
+            after,
+        })
 }
 
 /// Returns when people must know what Tanist does about a broker.
 fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
     Some(match response {
         Response::AwaitsApproval(plan, _) => {
-            let origin = state.pending_approvals.get(&plan).map(|pending| &pending.plan.origin);
+            let origin = state
+                .pending_approvals
+                .get(&plan)
+                .map(|pending| &pending.plan.origin);
             let is_urgent = matches!(origin, Some(Origin::Finding { .. }));
-            (if is_urgent { AlertLevel::Page } else { AlertLevel::Ticket }, Duration::ZERO)
+            (
+                if is_urgent {
+                    AlertLevel::Page
+                } else {
+                    AlertLevel::Ticket
+                },
+                Duration::ZERO,
+            )
         }
         Response::FailbackFailed => (AlertLevel::Ticket, Duration::ZERO),
         Response::DoesNotAct(_) | Response::PlanFailed => (AlertLevel::Ticket, PERSISTENT_AFTER),
-        Response::WillFailBack { stable_time } => {
-            (AlertLevel::Ticket, stable_time.saturating_mul(FAILBACK_PERIODS_MAX))
-        }
+        Response::WillFailBack { stable_time } => (
+            AlertLevel::Ticket,
+            stable_time.saturating_mul(FAILBACK_PERIODS_MAX),
+        ),
         Response::None | Response::FailedOver { .. } => return None,
     })
 }
 
-/// Returns whether a broker leads partitions although its clients may be cut off. No reading shows that they refuse writes.
+/// Returns whether a broker leads partitions although its clients may be cut off. No reading shows
+/// that they refuse writes.
 fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
     let record = snapshot.constraints.brokers.get(&broker);
     record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff))
-        && snapshot.loads.get(&broker).is_some_and(|load| load.partitions_led > 0)
+        && snapshot
+            .loads
+            .get(&broker)
+            .is_some_and(|load| load.partitions_led > 0)
 }
 
 fn outage_levels(
@@ -278,17 +430,29 @@ fn outage_levels(
     brokers: &[FailedBroker],
     partitions: &AffectedPartitions,
 ) -> Vec<(AlertLevel, Duration)> {
-    let Situation { snapshot, state, .. } = situation;
-    let was_shut_down =
-        |broker: &FailedBroker| matches!(broker.kind, FindingKind::BrokerShutDown | FindingKind::BrokerRecovering);
+    let Situation {
+        snapshot, state, ..
+    } = situation;
+    let was_shut_down = |broker: &FailedBroker| {
+        matches!(
+            broker.kind,
+            FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+        )
+    };
     let is_planned = brokers.iter().all(was_shut_down);
     let by_plan = |planned, failure| if is_planned { planned } else { failure };
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {
-        levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME)));
+        levels.push((
+            AlertLevel::Page,
+            by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME),
+        ));
     }
     if !partitions.under_min_isr.is_empty() {
-        levels.push((AlertLevel::Page, by_plan(PLANNED_UNDER_MIN_ISR_MAX, FENCED_WITHIN)));
+        levels.push((
+            AlertLevel::Page,
+            by_plan(PLANNED_UNDER_MIN_ISR_MAX, FENCED_WITHIN),
+        ));
         if is_planned {
             // Somebody must prevent that the next restart interrupts clients too.
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
@@ -296,33 +460,61 @@ fn outage_levels(
     }
     if 0 < partitions.leader_unreachable {
         let no_other_can_lead = brokers.iter().any(|failed| {
-            matches!(failed.response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))))
+            matches!(
+                failed.response,
+                Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
+            )
         });
-        let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { FENCED_WITHIN };
-        levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, kafka_may_help)));
+        let kafka_may_help = if no_other_can_lead {
+            FAILOVER_TIME
+        } else {
+            FENCED_WITHIN
+        };
+        levels.push((
+            AlertLevel::Page,
+            by_plan(PLANNED_OFFLINE_MAX, kafka_may_help),
+        ));
     }
-    let is_any_down = brokers.iter().any(|failed| failed.recovery == Recovery::Down);
+    let is_any_down = brokers
+        .iter()
+        .any(|failed| failed.recovery == Recovery::Down);
     for failed in brokers {
         // A failback may wait for the replicas of the broker that is down.
         if !(is_any_down && matches!(failed.response, Response::WillFailBack { .. })) {
             levels.extend(response_level(failed.response, state));
         }
     }
-    if brokers.iter().any(|failed| leads_without_clients(failed.broker, snapshot)) {
+    if brokers
+        .iter()
+        .any(|failed| leads_without_clients(failed.broker, snapshot))
+    {
         levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
-    let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
-    if let Some(down_for) =
-        down.map(|((_, incident), _)| snapshot.taken_at.since(state.failed_at(incident.finding.broker))).max()
+    let down = incidents
+        .iter()
+        .zip(brokers)
+        .filter(|(_, broker)| broker.recovery == Recovery::Down);
+    if let Some(down_for) = down
+        .map(|((_, incident), _)| {
+            snapshot
+                .taken_at
+                .since(state.failed_at(incident.finding.broker))
+        })
+        .max()
     {
         if by_plan(SHUT_DOWN_MAX, DOWN_MAX) <= down_for {
             levels.push((AlertLevel::Ticket, Duration::ZERO));
         }
-        if brokers.iter().any(|broker| broker.kind.is_failure()) || !partitions.at_min_isr.is_empty() {
+        if brokers.iter().any(|broker| broker.kind.is_failure())
+            || !partitions.at_min_isr.is_empty()
+        {
             levels.push((AlertLevel::Information, REPORTED_AFTER));
         }
         // Nothing restarts such a broker by itself, because it looks healthy to all other tools.
-        if brokers.iter().any(|broker| broker.kind.is_gray() && broker.recovery == Recovery::Down) {
+        if brokers
+            .iter()
+            .any(|broker| broker.kind.is_gray() && broker.recovery == Recovery::Down)
+        {
             levels.push((AlertLevel::Ticket, REPORTED_AFTER));
         }
     }
@@ -330,9 +522,10 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, STUCK_MAX));
     }
     let fails_often = |broker: &FailedBroker| match broker.recovery {
-        Recovery::Down | Recovery::CatchingUp => {
-            state.incidents.get(&broker.incident).is_some_and(|incident| incident.failure_count() > FAILURES_MAX)
-        }
+        Recovery::Down | Recovery::CatchingUp => state
+            .incidents
+            .get(&broker.incident)
+            .is_some_and(|incident| incident.failure_count() > FAILURES_MAX),
         Recovery::Pausing => true,
         Recovery::InSync => false,
     };
@@ -340,16 +533,30 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
     // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
-    let is_known = incidents.iter().any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
-    if is_known && brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
-        levels.push((AlertLevel::Information, by_plan(PERSISTENT_AFTER, Duration::ZERO)));
+    let is_known = incidents
+        .iter()
+        .any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
+    if is_known
+        && brokers
+            .iter()
+            .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
+        levels.push((
+            AlertLevel::Information,
+            by_plan(PERSISTENT_AFTER, Duration::ZERO),
+        ));
     }
     levels
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.
 pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let Situation { snapshot, state, policy, .. } = situation;
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
     brokers_without_incident(snapshot).filter_map(move |broker| {
         let key = format!("pauses-{broker}");
         // The alert lasts until the broker has not paused for a while.
@@ -361,15 +568,26 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
 
 /// Describes brokers that answer so slowly that clients notice it.
 pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProblem> {
-    let Situation { snapshot, policy, .. } = situation;
+    let Situation {
+        snapshot, policy, ..
+    } = situation;
     let slow = brokers_without_incident(snapshot)
         .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
     // If most brokers are slow, the others could not take their load.
     let has_fast_peers = 2 * slow.len() < snapshot.topology.brokers.len();
-    let leading = slow.keys().filter(|broker| snapshot.loads.get(broker).is_some_and(|load| 0 < load.partitions_led));
-    let to_demote = if has_fast_peers { leading.copied().collect() } else { BTreeSet::new() };
+    let leading = slow.keys().filter(|broker| {
+        snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| 0 < load.partitions_led)
+    });
+    let to_demote = if has_fast_peers {
+        leading.copied().collect()
+    } else {
+        BTreeSet::new()
+    };
     let text = slow_brokers(slow.keys(), *slowest, to_demote);
     Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
 }
@@ -383,25 +601,56 @@ fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerI
 
 /// Describes brokers to which new connections fail, although the ones that are open work.
 pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProblem> {
-    let Situation { snapshot, policy, reports, .. } = situation;
+    let Situation {
+        snapshot,
+        policy,
+        reports,
+        ..
+    } = situation;
     let is_in_maintenance = |broker: &BrokerId| snapshot.constraints.maintenance.contains(broker);
-    let brokers = || snapshot.topology.brokers.keys().copied().filter(|broker| !is_in_maintenance(broker));
-    let failing: BTreeMap<BrokerId, ProbeError> =
-        brokers().filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?))).collect();
+    let brokers = || {
+        snapshot
+            .topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| !is_in_maintenance(broker))
+    };
+    let failing: BTreeMap<BrokerId, ProbeError> = brokers()
+        .filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?)))
+        .collect();
     if failing.is_empty() {
         return None;
     }
-    let works = |broker: &BrokerId| !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy);
+    let works = |broker: &BrokerId| {
+        !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy)
+    };
     let concerns_all = 1 < failing.len() && !brokers().any(|broker| works(&broker));
-    let login_failures = reports.values().flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
+    let login_failures = reports
+        .values()
+        .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
     let text = new_connections_fail(&failing, concerns_all, login_failures.collect());
-    let level = if concerns_all { AlertLevel::Page } else { AlertLevel::Ticket };
-    Some(AlertProblem::new("connections", text, level, PERSISTENT_AFTER))
+    let level = if concerns_all {
+        AlertLevel::Page
+    } else {
+        AlertLevel::Ticket
+    };
+    Some(AlertProblem::new(
+        "connections",
+        text,
+        level,
+        PERSISTENT_AFTER,
+    ))
 }
 
 /// Describes controllers that are down while the others still have a majority.
 pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
-    let Situation { snapshot, state, readings, .. } = situation;
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
     // A broker that is also a controller has an alert of its own, or is in maintenance.
     let is_covered = |controller: &ControllerId| {
         let (broker, constraints) = (BrokerId(controller.0), &snapshot.constraints);
@@ -410,9 +659,16 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
     let silent = readings.silent_controllers();
     let working = readings.voters.len().minus(silent.len());
     let has_spare = readings.voters.len() / 2 + 1 < working;
-    let down: Vec<ControllerId> = silent.into_iter().filter(|controller| !is_covered(controller)).collect();
+    let down: Vec<ControllerId> = silent
+        .into_iter()
+        .filter(|controller| !is_covered(controller))
+        .collect();
     // After a loss of the majority, the alert stays until all controllers are back.
-    let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) { Duration::ZERO } else { DOWN_MAX };
+    let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) {
+        Duration::ZERO
+    } else {
+        DOWN_MAX
+    };
     let text = controllers_down(&down, has_spare);
     (!down.is_empty()).then(|| AlertProblem::ticket(KAFKA_CONTROLLERS, text, after))
 }

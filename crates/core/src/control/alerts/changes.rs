@@ -1,4 +1,5 @@
-//! Alerts about changes that have stopped or have made things worse, about broken house rules, and about throttles.
+//! Alerts about changes that have stopped or have made things worse, about broken house rules, and
+//! about throttles.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,24 +16,36 @@ use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stop
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
 
-/// For how long people hear about a change that has stopped or has made things worse, and about one that Tanist has undone.
+/// For how long people hear about a change that has stopped or has made things worse, and about one
+/// that Tanist has undone.
 const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
 
 const UNDONE_CHANGE_ALERT_TIME: Duration = Duration::from_hours(2);
 
 /// Returns the changes after which something is worse, unless somebody has undone them.
 pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let Situation { snapshot, state, .. } = situation;
+    let Situation {
+        snapshot, state, ..
+    } = situation;
     state.changes.iter().filter_map(move |(id, change)| {
-        let effect = change.effect.as_ref().filter(|effect| !effect.worse.is_empty())?;
+        let effect = change
+            .effect
+            .as_ref()
+            .filter(|effect| !effect.worse.is_empty())?;
         let request = ChangeRequest::Undo { change: *id };
         let has_failed = |undo: &Change| undo.has_ended() && undo.status != ChangeStatus::Done;
-        let has_begun = |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || 0 < undo.steps_done);
-        let undo = state.changes.iter().rfind(|(_, other)| other.plan.request == request && has_begun(other));
-        let by_tanist = undo.filter(|(_, undo)| undo.by == Actor::Tanist).map(|(id, _)| *id);
+        let has_begun =
+            |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || 0 < undo.steps_done);
+        let undo = state
+            .changes
+            .iter()
+            .rfind(|(_, other)| other.plan.request == request && has_begun(other));
+        let by_tanist = undo
+            .filter(|(_, undo)| undo.by == Actor::Tanist)
+            .map(|(id, _)| *id);
         let is_in_sync = |partition: &Partition| partition.isr.len() == partition.replicas.len();
-        let has_passed =
-            !effect.worse.contains(&Worsening::BusierBroker) && snapshot.topology.partitions.values().all(is_in_sync);
+        let has_passed = !effect.worse.contains(&Worsening::BusierBroker)
+            && snapshot.topology.partitions.values().all(is_in_sync);
         if has_passed || undo.is_some() && by_tanist.is_none() {
             return None;
         }
@@ -44,41 +57,71 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let measured_ago = snapshot.taken_at.since(change.measured_at?);
         // Once the trouble has passed, later trouble has another reason.
         let is_known = state.alerts.contains_key(&id.to_string()) || measured_ago < END_AFTER;
-        (is_known && measured_ago < lasts).then(|| AlertProblem::new(id.to_string(), text, level, Duration::ZERO))
+        (is_known && measured_ago < lasts)
+            .then(|| AlertProblem::new(id.to_string(), text, level, Duration::ZERO))
     })
 }
 
-/// Returns the approved changes that have ended too early, unless somebody has requested them again.
+/// Returns the approved changes that have ended too early, unless somebody has requested them
+/// again.
 pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let Situation { snapshot, state, .. } = situation;
+    let Situation {
+        snapshot, state, ..
+    } = situation;
     state.changes.iter().filter_map(move |(id, change)| {
-        let has_stopped = matches!(change.status, ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. });
+        let has_stopped = matches!(
+            change.status,
+            ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. }
+        );
         let was_approved = usize::from(change.approvals_needed) <= change.approvals.len();
         let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
-        let is_repeated =
-            state.changes.iter().any(|(other, again)| id < other && again.plan.request == change.plan.request);
+        let is_repeated = state
+            .changes
+            .iter()
+            .any(|(other, again)| id < other && again.plan.request == change.plan.request);
         let text = || stopped_change(*id, &change.status, &change.plan.request);
         (has_stopped && was_approved && is_recent && !is_repeated)
             .then(|| AlertProblem::ticket(id.to_string(), text(), Duration::ZERO))
     })
 }
 
-/// Returns the failovers that have broken a house rule, until their incident ends. The old leaders are back by then.
+/// Returns the failovers that have broken a house rule, until their incident ends. The old leaders
+/// are back by then.
 pub(super) fn broken_rules(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let has_acted = situation.state.incidents.iter().filter(|(_, incident)| incident.last_plan.is_some());
+    let has_acted = situation
+        .state
+        .incidents
+        .iter()
+        .filter(|(_, incident)| incident.last_plan.is_some());
     has_acted.filter_map(|(id, incident)| {
         let text = broken_rule(*id, incident.finding.broker, incident.broken_rule.as_ref()?);
-        Some(AlertProblem::ticket(format!("rule-{id}"), text, Duration::ZERO))
+        Some(AlertProblem::ticket(
+            format!("rule-{id}"),
+            text,
+            Duration::ZERO,
+        ))
     })
 }
 
-/// Describes replicas that will not catch up for a long time because of a throttle that somebody has set.
+/// Describes replicas that will not catch up for a long time because of a throttle that somebody
+/// has set.
 pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem> {
-    let Situation { snapshot, state, readings, .. } = situation;
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
     // People have approved the limits of changes.
     let limited = state.changes.values().filter(|change| change.needs_cleanup);
-    let planned: BTreeSet<PartitionId> =
-        limited.flat_map(|change| change.plan.replica_changes()).map(|change| change.partition).collect();
+    let planned: BTreeSet<PartitionId> = limited
+        .flat_map(|change| change.plan.replica_changes())
+        .map(|change| change.partition)
+        .collect();
     let copies = throttled_copies(readings, |id| planned.contains(id))?;
-    Some(AlertProblem::ticket("throttle", slow_copies(&copies, &snapshot.topology), THROTTLED_MAX))
+    Some(AlertProblem::ticket(
+        "throttle",
+        slow_copies(&copies, &snapshot.topology),
+        THROTTLED_MAX,
+    ))
 }

@@ -1,4 +1,5 @@
-//! Tells the driver which alerts to send to people, and whether this node or another one sends them.
+//! Tells the driver which alerts to send to people, and whether this node or another one sends
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use tanist_model::ids::NodeId;
 use tanist_model::notification::Notification;
 use tanist_model::time::Timestamp;
 
-/// How long a node without a leader leaves the alerts to the next leader. An election takes about a second.
+/// How long a node without a leader leaves the alerts to the next leader. An election takes about a
+/// second.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The alerts that this node sends.
@@ -19,7 +21,8 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct NotificationSender {
     /// What the driver was told last: all active alerts, or `None` while another node sends them.
     published: Option<BTreeMap<String, Notification>>,
-    /// Without a leader, nothing can be recorded. This node then finds out by itself which alerts are active.
+    /// Without a leader, nothing can be recorded. This node then finds out by itself which alerts
+    /// are active.
     leaderless: Option<Leaderless>,
 }
 
@@ -31,14 +34,21 @@ struct Leaderless {
 }
 
 impl NotificationSender {
-    /// Publishes the active alerts if they have changed. The leader sends them. Without a majority, the reachable node
-    /// with the lowest ID does.
+    /// Publishes the active alerts if they have changed. The leader sends them. Without a majority,
+    /// the reachable node with the lowest ID does.
     pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
         let (state, own) = (context.state, self.alerts_without_leader(context, role));
-        let alerts = if matches!(role, NodeRole::Leader(_)) { Some(&state.alerts) } else { own.as_ref() };
+        let alerts = if matches!(role, NodeRole::Leader(_)) {
+            Some(&state.alerts)
+        } else {
+            own.as_ref()
+        };
         if self.published.as_ref() != alerts {
             self.published = alerts.cloned();
-            let list = self.published.as_ref().map(|alerts| alerts.values().cloned().collect());
+            let list = self
+                .published
+                .as_ref()
+                .map(|alerts| alerts.values().cloned().collect());
             context.effects.push(Effect::Notify(list));
         }
     }
@@ -59,13 +69,18 @@ impl NotificationSender {
             alerts: context.state.alerts.clone(),
         });
         let reachable: BTreeSet<NodeId> = context.reachable_nodes().collect();
-        if now.since(leaderless.since) < ELECTION_TIME_MAX || reachable.first() != Some(&context.options.me) {
+        if now.since(leaderless.since) < ELECTION_TIME_MAX
+            || reachable.first() != Some(&context.options.me)
+        {
             return None;
         }
         if leaderless.tracker.is_check_due(now) {
             let snapshot = context.assemble();
             let situation = Situation::new(context, &snapshot, Some(&reachable));
-            leaderless.alerts = leaderless.tracker.check(context.now, situation, &leaderless.alerts);
+            leaderless.alerts =
+                leaderless
+                    .tracker
+                    .check(context.now, situation, &leaderless.alerts);
         }
         Some(leaderless.alerts.clone())
     }

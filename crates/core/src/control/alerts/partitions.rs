@@ -1,9 +1,12 @@
-//! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or records.
+//! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or
+//! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::problem::{AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures};
+use super::problem::{
+    AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
+};
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
 use crate::decide::forecast::topic_counts;
@@ -17,21 +20,23 @@ use tanist_model::operator::impact::Availability;
 use tanist_model::snapshot::MissingData;
 use tanist_model::topology::{PartitionSet, Topology};
 use tanist_text::render::alerts::{
-    AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
-    no_copy_to_spare, replica_loss, wrong_advertised_address,
+    AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records,
+    lost_replicas, no_copy_to_spare, replica_loss, wrong_advertised_address,
 };
 
 /// The key of the alert about partitions that do not work although no broker has an incident.
 const CLUSTER: &str = "cluster";
 
-/// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is lost.
+/// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is
+/// lost.
 const LOST_RECORDS_CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 
-/// How long partitions may lack a copy to spare. A broker that returns after a failure needs time to copy records.
+/// How long partitions may lack a copy to spare. A broker that returns after a failure needs time
+/// to copy records.
 const AT_MIN_ISR_MAX: Duration = Duration::from_mins(15);
 
-/// How long a partition may have only one replica although the others of its topic have more. Another tool may be changing
-/// the topic.
+/// How long a partition may have only one replica although the others of its topic have more.
+/// Another tool may be changing the topic.
 const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
 
 /// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
@@ -52,39 +57,73 @@ pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<
     lacking.peek().is_some() && lacking.all(|broker| maintenance.contains(broker))
 }
 
-/// Returns the alert that covers an unhealthy partition: that of the newest failure among its missing replicas.
-pub(super) fn responsible_alert(partition: &UnhealthyPartition, situation: Situation<'_>) -> Option<IncidentId> {
-    let Situation { state, snapshot, .. } = situation;
-    // If people already know about the partition, the alert does not change. An alert whose cause is gone only informs.
-    let is_known = state.alerts.get(CLUSTER).is_some_and(|alert| alert.level != AlertLevel::Information);
-    if is_known && matches!(partition.availability, Availability::NoLeader | Availability::RefusesWrites) {
+/// Returns the alert that covers an unhealthy partition: that of the newest failure among its
+/// missing replicas.
+pub(super) fn responsible_alert(
+    partition: &UnhealthyPartition,
+    situation: Situation<'_>,
+) -> Option<IncidentId> {
+    let Situation {
+        state, snapshot, ..
+    } = situation;
+    // If people already know about the partition, the alert does not change. An alert whose cause
+    // is gone only informs.
+    let is_known = state
+        .alerts
+        .get(CLUSTER)
+        .is_some_and(|alert| alert.level != AlertLevel::Information);
+    if is_known
+        && matches!(
+            partition.availability,
+            Availability::NoLeader | Availability::RefusesWrites
+        )
+    {
         return None;
     }
     // If no follower copies, the leader is the reason.
-    if let Some((_, incident)) = partition.blame.leader.and_then(|leader| state.incident_of(leader))
+    if let Some((_, incident)) = partition
+        .blame
+        .leader
+        .and_then(|leader| state.incident_of(leader))
         && incident.finding.kind == FindingKind::FollowersCutOff
     {
         return Some(incident.alert);
     }
-    // If a broker works but does not copy from the leader, the failures of others are not the reason.
+    // If a broker works but does not copy from the leader, the failures of others are not the
+    // reason.
     let works = |broker: BrokerId| snapshot.topology.is_active(broker);
-    if partition.availability == Availability::RefusesWrites && stuck_followers_of(partition, situation).any(works) {
+    if partition.availability == Availability::RefusesWrites
+        && stuck_followers_of(partition, situation).any(works)
+    {
         return None;
     }
     let maintenance = &snapshot.constraints.maintenance;
-    let failed: BTreeSet<&BrokerId> = lacking(partition).filter(|broker| !maintenance.contains(broker)).collect();
-    let newest = state.incidents.iter().rev().find(|(_, incident)| failed.contains(&incident.finding.broker));
+    let failed: BTreeSet<&BrokerId> = lacking(partition)
+        .filter(|broker| !maintenance.contains(broker))
+        .collect();
+    let newest = state
+        .incidents
+        .iter()
+        .rev()
+        .find(|(_, incident)| failed.contains(&incident.finding.broker));
     newest.map(|(_, incident)| incident.alert)
 }
 
 pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> AffectedPartitions {
     let with = |availability: Availability| {
-        unhealthy.iter().filter(move |partition| partition.availability == availability).map(|partition| partition.id)
+        unhealthy
+            .iter()
+            .filter(move |partition| partition.availability == availability)
+            .map(|partition| partition.id)
     };
-    let offline = unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
+    let offline = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::NoLeader);
     AffectedPartitions {
         offline: with(Availability::NoLeader).collect(),
-        last_copies: offline.flat_map(|partition| partition.copies.iter().copied()).collect(),
+        last_copies: offline
+            .flat_map(|partition| partition.copies.iter().copied())
+            .collect(),
         under_min_isr: with(Availability::RefusesWrites).collect(),
         at_min_isr: with(Availability::AtMinIsr).collect(),
         reassigning: PartitionSet::default(),
@@ -94,7 +133,8 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
 
 /// Describes partitions that do not work although no broker has an incident.
 ///
-/// If no broker has answered since Tanist started, it does not know their addresses, so there are no incidents.
+/// If no broker has answered since Tanist started, it does not know their addresses, so there are
+/// no incidents.
 pub(super) fn cluster_problem(
     situation: Situation<'_>,
     unexplained: &[&UnhealthyPartition],
@@ -106,13 +146,24 @@ pub(super) fn cluster_problem(
         MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
         _ => None,
     });
-    // While the last topology is recent enough, a failed request matters only if no broker has answered.
+    // While the last topology is recent enough, a failed request matters only if no broker has
+    // answered.
     let is_blind = snapshot.missing.contains(&MissingData::Topology);
     let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
-    let error = error.filter(|error| !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation));
-    let wrong_address = situation.reports.values().find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
+    let error = error.filter(|error| {
+        !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation)
+    });
+    let wrong_address = situation
+        .reports
+        .values()
+        .find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
     if let (Some(_), Some(problem)) = (error, wrong_address) {
-        return Some(AlertProblem::new(CLUSTER, wrong_advertised_address(problem), AlertLevel::Page, Duration::ZERO));
+        return Some(AlertProblem::new(
+            CLUSTER,
+            wrong_advertised_address(problem),
+            AlertLevel::Page,
+            Duration::ZERO,
+        ));
     }
     let partitions = affected_partitions(unexplained);
     let stuck = stuck_followers(unexplained, failures, situation);
@@ -122,10 +173,17 @@ pub(super) fn cluster_problem(
     }
     if !partitions.under_min_isr.is_empty() {
         // A broker that shuts down has no incident yet.
-        let is_planned = !stuck.followers.iter().all(|broker| snapshot.topology.is_active(*broker));
+        let is_planned = !stuck
+            .followers
+            .iter()
+            .all(|broker| snapshot.topology.is_active(*broker));
         // If the followers are still in the ISR, writes have waited for seconds already.
         let waits = |partition: &&UnhealthyPartition| {
-            let isr = snapshot.topology.partitions.get(&partition.id).map(|known| &known.isr);
+            let isr = snapshot
+                .topology
+                .partitions
+                .get(&partition.id)
+                .map(|known| &known.isr);
             isr.is_some_and(|isr| partition.missing.iter().any(|broker| isr.contains(broker)))
         };
         levels.push(match is_planned {
@@ -137,33 +195,61 @@ pub(super) fn cluster_problem(
     if outages.is_empty()
         && let Some(error) = error
     {
-        let level = if error == ProbeError::NoAnswer { AlertLevel::Page } else { AlertLevel::Ticket };
+        let level = if error == ProbeError::NoAnswer {
+            AlertLevel::Page
+        } else {
+            AlertLevel::Ticket
+        };
         levels.push((level, FENCED_WITHIN));
     }
     if levels.is_empty() {
         return None;
     }
     let text = cluster(&partitions, &stuck, error, &snapshot.topology);
-    Some(AlertProblem { key: CLUSTER.to_owned(), incident: None, text, since_wall_ms: None, levels })
+    Some(AlertProblem {
+        key: CLUSTER.to_owned(),
+        incident: None,
+        text,
+        since_wall_ms: None,
+        levels,
+    })
 }
 
-/// Returns the followers that run but do not copy, so that partitions refuse writes, and their leaders. If either are the
-/// reason, returns only these.
+/// Returns the followers that run but do not copy, so that partitions refuse writes, and their
+/// leaders. If either are the reason, returns only these.
 fn stuck_followers(
     unexplained: &[&UnhealthyPartition],
     failures: &FreshFailures,
     situation: Situation<'_>,
 ) -> StuckFollowers {
     let mut stuck = StuckFollowers::default();
-    for partition in unexplained.iter().filter(|partition| partition.availability == Availability::RefusesWrites) {
-        stuck.followers.extend(stuck_followers_of(partition, situation));
-        stuck.leaders.extend(situation.snapshot.topology.partitions.get(&partition.id).and_then(|known| known.leader));
+    for partition in unexplained
+        .iter()
+        .filter(|partition| partition.availability == Availability::RefusesWrites)
+    {
+        stuck
+            .followers
+            .extend(stuck_followers_of(partition, situation));
+        stuck.leaders.extend(
+            situation
+                .snapshot
+                .topology
+                .partitions
+                .get(&partition.id)
+                .and_then(|known| known.leader),
+        );
     }
     let culprits = failures.culprits.clone();
     if !stuck.leaders.is_disjoint(&culprits.leaders) {
-        StuckFollowers { followers: BTreeSet::new(), leaders: culprits.leaders }
+        StuckFollowers {
+            followers: BTreeSet::new(),
+            leaders: culprits.leaders,
+        }
     } else if !stuck.followers.is_disjoint(&culprits.followers) {
-        StuckFollowers { followers: culprits.followers, leaders: BTreeSet::new() }
+        StuckFollowers {
+            followers: culprits.followers,
+            leaders: BTreeSet::new(),
+        }
     } else {
         stuck
     }
@@ -174,41 +260,96 @@ fn stuck_followers_of<'a>(
     partition: &'a UnhealthyPartition,
     situation: Situation<'a>,
 ) -> impl Iterator<Item = BrokerId> + 'a {
-    let Situation { snapshot, policy, readings, .. } = situation;
+    let Situation {
+        snapshot,
+        policy,
+        readings,
+        ..
+    } = situation;
     let maintenance = &snapshot.constraints.maintenance;
     // The incident stays open for minutes after the broker has recovered.
-    let has_recovered =
-        move |broker| readings.is_stuck(&partition.id, broker) && detect_broker(broker, snapshot, policy).is_none();
+    let has_recovered = move |broker| {
+        readings.is_stuck(&partition.id, broker)
+            && detect_broker(broker, snapshot, policy).is_none()
+    };
     partition.missing.iter().copied().filter(move |broker| {
-        !maintenance.contains(broker) && (snapshot.outage(*broker).is_none() || has_recovered(*broker))
+        !maintenance.contains(broker)
+            && (snapshot.outage(*broker).is_none() || has_recovered(*broker))
     })
 }
 
 /// Describes partitions without a copy to spare for which no broker's failure is the reason.
-pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) -> Option<AlertProblem> {
-    let at_min_isr = || unexplained.iter().filter(|partition| partition.availability == Availability::AtMinIsr);
+pub(super) fn spare_copy_problem(
+    unexplained: &[&UnhealthyPartition],
+    topology: &Topology,
+) -> Option<AlertProblem> {
+    let at_min_isr = || {
+        unexplained
+            .iter()
+            .filter(|partition| partition.availability == Availability::AtMinIsr)
+    };
     // If all replicas are in sync, the settings are the reason, and waiting does not help.
-    let by_setting: Vec<PartitionId> =
-        at_min_isr().filter(|partition| partition.missing.is_empty()).map(|partition| partition.id).collect();
-    let after = if by_setting.is_empty() { AT_MIN_ISR_MAX } else { PERSISTENT_AFTER };
+    let by_setting: Vec<PartitionId> = at_min_isr()
+        .filter(|partition| partition.missing.is_empty())
+        .map(|partition| partition.id)
+        .collect();
+    let after = if by_setting.is_empty() {
+        AT_MIN_ISR_MAX
+    } else {
+        PERSISTENT_AFTER
+    };
     let all: Vec<PartitionId> = at_min_isr().map(|partition| partition.id).collect();
-    let out_of_sync = at_min_isr().flat_map(|partition| &partition.missing).copied().collect();
-    let (topics, by_setting) = (topic_counts(topology, &all), topic_counts(topology, &by_setting));
-    let text = || no_copy_to_spare(&all.iter().copied().collect(), &topics, &out_of_sync, &by_setting, topology);
+    let out_of_sync = at_min_isr()
+        .flat_map(|partition| &partition.missing)
+        .copied()
+        .collect();
+    let (topics, by_setting) = (
+        topic_counts(topology, &all),
+        topic_counts(topology, &by_setting),
+    );
+    let text = || {
+        no_copy_to_spare(
+            &all.iter().copied().collect(),
+            &topics,
+            &out_of_sync,
+            &by_setting,
+            topology,
+        )
+    };
     (!all.is_empty()).then(|| AlertProblem::ticket("no-copy-to-spare", text(), after))
 }
 
-/// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is only an alert if that
-/// fails, or if a single replica is left.
-pub(super) fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> Option<AlertProblem> {
-    let replicas = |id: &PartitionId| topology.partitions.get(id).map_or(0, |partition| partition.replicas.len());
-    let last: PartitionSet = lost.keys().filter(|id| replicas(id) == 1).copied().collect();
+/// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is
+/// only an alert if that fails, or if a single replica is left.
+pub(super) fn lost_replicas_problem(
+    lost: &BTreeMap<PartitionId, usize>,
+    topology: &Topology,
+) -> Option<AlertProblem> {
+    let replicas = |id: &PartitionId| {
+        topology
+            .partitions
+            .get(id)
+            .map_or(0, |partition| partition.replicas.len())
+    };
+    let last: PartitionSet = lost
+        .keys()
+        .filter(|id| replicas(id) == 1)
+        .copied()
+        .collect();
     let all: PartitionSet = lost.keys().copied().collect();
     let requests = replica_requests(lost, topology);
-    let text = lost_replicas(&all, &last, requests.only_lost.values(), requests.more_than_lost.values(), topology);
+    let text = lost_replicas(
+        &all,
+        &last,
+        requests.only_lost.values(),
+        requests.more_than_lost.values(),
+        topology,
+    );
     let mut problem = AlertProblem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
-        problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
+        problem
+            .levels
+            .push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
     }
     (!lost.is_empty()).then_some(problem)
 }
@@ -219,9 +360,19 @@ pub(super) fn broker_lost_replicas_problem(
     broker: BrokerId,
     lost: &PartitionSet,
 ) -> AlertProblem {
-    let Situation { snapshot, state, policy, .. } = situation;
-    let has_one_left =
-        |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|now| now.replicas.len() == 1);
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
+    let has_one_left = |id: &PartitionId| {
+        snapshot
+            .topology
+            .partitions
+            .get(id)
+            .is_some_and(|now| now.replicas.len() == 1)
+    };
     let incident = state.incident_of(broker);
     let loss = ReplicaLoss {
         broker,
@@ -247,5 +398,12 @@ pub(super) fn broker_lost_replicas_problem(
 pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let lost = &situation.readings.lost_records;
     let text = lost_records(lost, &situation.snapshot.topology);
-    (!lost.is_empty()).then(|| AlertProblem::new(LOST_RECORDS, text, AlertLevel::Page, LOST_RECORDS_CONFIRMED_AFTER))
+    (!lost.is_empty()).then(|| {
+        AlertProblem::new(
+            LOST_RECORDS,
+            text,
+            AlertLevel::Page,
+            LOST_RECORDS_CONFIRMED_AFTER,
+        )
+    })
 }

@@ -24,10 +24,12 @@ pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";
 /// After this time, the result of a failover is known.
 pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a broker that was shut down may leave partitions below `min.insync.replicas` before somebody is paged.
+/// How long a broker that was shut down may leave partitions below `min.insync.replicas` before
+/// somebody is paged.
 pub(super) const PLANNED_UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(50);
 
-/// How long a problem must be over before its alert ends. If it returns earlier, it is the same alert.
+/// How long a problem must be over before its alert ends. If it returns earlier, it is the same
+/// alert.
 pub(super) const END_AFTER: Duration = Duration::from_mins(1);
 
 /// A problem, and when people have to know it.
@@ -38,14 +40,25 @@ pub(super) struct AlertProblem {
     pub(super) text: AlertText,
     /// When it began, if that is known.
     pub(super) since_wall_ms: Option<u64>,
-    /// The alert has the highest of these levels whose time has passed. If there is none, the problem is over or has
-    /// just begun.
+    /// The alert has the highest of these levels whose time has passed. If there is none, the
+    /// problem is over or has just begun.
     pub(super) levels: Vec<(AlertLevel, Duration)>,
 }
 
 impl AlertProblem {
-    pub(crate) fn new(key: impl Into<String>, text: AlertText, level: AlertLevel, after: Duration) -> Self {
-        Self { key: key.into(), incident: None, text, since_wall_ms: None, levels: vec![(level, after)] }
+    pub(crate) fn new(
+        key: impl Into<String>,
+        text: AlertText,
+        level: AlertLevel,
+        after: Duration,
+    ) -> Self {
+        Self {
+            key: key.into(),
+            incident: None,
+            text,
+            since_wall_ms: None,
+            levels: vec![(level, after)],
+        }
     }
 
     pub(crate) fn ticket(key: impl Into<String>, text: AlertText, after: Duration) -> Self {
@@ -75,7 +88,10 @@ impl<'a> Situation<'a> {
         snapshot: &'a Snapshot,
         minority: Option<&'a BTreeSet<NodeId>>,
     ) -> Self {
-        let (reports, readings) = (&step.observations.reports, step.observations.tracker.readings());
+        let (reports, readings) = (
+            &step.observations.reports,
+            step.observations.tracker.readings(),
+        );
         let group_alerts = &step.observations.group_alerts;
         Self {
             snapshot,
@@ -94,5 +110,8 @@ impl<'a> Situation<'a> {
 pub(super) type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
 
 pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
-    situation.reports.values().any(|(_, report)| !report.login_problems.failures.is_empty())
+    situation
+        .reports
+        .values()
+        .any(|(_, report)| !report.login_problems.failures.is_empty())
 }

@@ -14,8 +14,8 @@ use tanist_model::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::record::ChangesDenied;
 use tanist_model::snapshot::MissingData;
 use tanist_text::render::alerts::{
-    AlertText, audit_log_rebuilt, certificate_expires, changes_denied, login_failed, no_active_controller,
-    paused_for_long, silent_node,
+    AlertText, audit_log_rebuilt, certificate_expires, changes_denied, login_failed,
+    no_active_controller, paused_for_long, silent_node,
 };
 
 /// How long Kafka needs to elect a new active controller.
@@ -33,12 +33,27 @@ const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
 
 /// Returns the problems that would keep Tanist or Kafka from handling the next failure.
 pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
-    let Situation { snapshot, state, policy, minority, reports, .. } = situation;
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        minority,
+        reports,
+        ..
+    } = situation;
     let mut problems = Vec::new();
     let is_controller_lost = snapshot.controller.is_none()
-        && snapshot.missing.contains(&MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer))
-        && !snapshot.missing.contains(&MissingData::Probe(ProbeKind::Metadata, ProbeError::NoAnswer))
-        && snapshot.reports.values().all(|received| !received.report.reaches_controller);
+        && snapshot
+            .missing
+            .contains(&MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer))
+        && !snapshot.missing.contains(&MissingData::Probe(
+            ProbeKind::Metadata,
+            ProbeError::NoAnswer,
+        ))
+        && snapshot
+            .reports
+            .values()
+            .all(|received| !received.report.reaches_controller);
     if is_controller_lost {
         problems.extend(lost_controller(situation).or_else(|| controller_problem(situation)));
     } else if snapshot.controller.is_some() {
@@ -46,23 +61,39 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     }
     if minority.is_none() {
         problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
-            MissingData::Report(node) => {
-                Some(AlertProblem::ticket(format!("node-{node}"), silent_node(*node), SILENT_NODE_MAX))
-            }
+            MissingData::Report(node) => Some(AlertProblem::ticket(
+                format!("node-{node}"),
+                silent_node(*node),
+                SILENT_NODE_MAX,
+            )),
             _ => None,
         }));
     }
-    let denied = reports.iter().filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
+    let denied = reports
+        .iter()
+        .filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
     let denied: BTreeSet<NodeId> = denied.map(|(node, _)| *node).collect();
     if !denied.is_empty() && policy.mode != Mode::Observe {
-        problems.push(AlertProblem::ticket("rights", changes_denied(&denied), Duration::ZERO));
+        problems.push(AlertProblem::ticket(
+            "rights",
+            changes_denied(&denied),
+            Duration::ZERO,
+        ));
     }
     if snapshot.constraints.paused {
-        problems.push(AlertProblem::ticket("paused", paused_for_long(), PAUSED_MAX));
+        problems.push(AlertProblem::ticket(
+            "paused",
+            paused_for_long(),
+            PAUSED_MAX,
+        ));
     }
     for (node, at) in &state.rebuilt_audit_logs {
         if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
-            problems.push(AlertProblem::ticket(format!("audit-log-{node}"), audit_log_rebuilt(*node), Duration::ZERO));
+            problems.push(AlertProblem::ticket(
+                format!("audit-log-{node}"),
+                audit_log_rebuilt(*node),
+                Duration::ZERO,
+            ));
         }
     }
     problems
@@ -70,9 +101,18 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 
 /// Describes that no node reaches Kafka's active controller.
 ///
-/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing controller. So only an unbroken
-/// series of failed requests counts. It must be long, unless the controller has answered before and other answers arrive in time.
-fn lost_controller(Situation { snapshot, state, readings, now, .. }: Situation<'_>) -> Option<AlertProblem> {
+/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing
+/// controller. So only an unbroken series of failed requests counts. It must be long, unless the
+/// controller has answered before and other answers arrive in time.
+fn lost_controller(
+    Situation {
+        snapshot,
+        state,
+        readings,
+        now,
+        ..
+    }: Situation<'_>,
+) -> Option<AlertProblem> {
     let (failing_since, _) = readings.probe_errors.get(&ProbeKind::Quorum)?;
     let is_timely = |report: &Report| {
         let seen = || report.brokers.values().map(|broker| broker.reachability);
@@ -82,29 +122,48 @@ fn lost_controller(Situation { snapshot, state, readings, now, .. }: Situation<'
     };
     let is_clear = readings.controller.is_some()
         && !snapshot.missing.contains(&MissingData::Topology)
-        && snapshot.reports.values().all(|received| is_timely(&received.report));
+        && snapshot
+            .reports
+            .values()
+            .all(|received| is_timely(&received.report));
     let needed = match state.alerts.get(KAFKA_CONTROLLERS) {
         Some(alert) if alert.level == AlertLevel::Page => Duration::ZERO,
         _ if is_clear => CONTROLLER_ELECTION_TIME,
         _ => SLOW_CONTROLLER_MAX,
     };
-    (needed <= now.since(*failing_since))
-        .then(|| AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, Duration::ZERO))
+    (needed <= now.since(*failing_since)).then(|| {
+        AlertProblem::new(
+            KAFKA_CONTROLLERS,
+            no_active_controller(),
+            AlertLevel::Page,
+            Duration::ZERO,
+        )
+    })
 }
 
-/// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
+/// Returns the problems with logins to Kafka, one of each kind, because several nodes often have
+/// the same.
 pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     type Texts = fn(&LoginProblems) -> &Vec<String>;
     type Describe = fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText;
     let kinds: [(&str, Texts, Describe); 2] = [
         (LOGIN, |problems| &problems.failures, login_failed),
-        ("certificates", |problems| &problems.expiring_certificates, certificate_expires),
+        (
+            "certificates",
+            |problems| &problems.expiring_certificates,
+            certificate_expires,
+        ),
     ];
     kinds.into_iter().filter_map(move |(key, texts, describe)| {
-        let reports = situation.reports.iter().map(|(node, (_, report))| (*node, texts(&report.login_problems)));
-        let affected: BTreeMap<NodeId, &Vec<String>> = reports.filter(|(_, texts)| !texts.is_empty()).collect();
+        let reports = situation
+            .reports
+            .iter()
+            .map(|(node, (_, report))| (*node, texts(&report.login_problems)));
+        let affected: BTreeMap<NodeId, &Vec<String>> =
+            reports.filter(|(_, texts)| !texts.is_empty()).collect();
         let texts = affected.values().copied().flatten().cloned().collect();
         let nodes = affected.into_keys().collect::<BTreeSet<NodeId>>();
-        (!nodes.is_empty()).then(|| AlertProblem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
+        (!nodes.is_empty())
+            .then(|| AlertProblem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
     })
 }

@@ -20,12 +20,12 @@ use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 /// A problem that was absent for less than this has lasted all the time.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
-/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until then, it keeps the alerts
-/// about groups that it has taken over.
+/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until
+/// then, it keeps the alerts about groups that it has taken over.
 const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
 
-/// If a problem returns after this time, its alert is about a new failure. A failure that changes its kind can be missing for
-/// ten seconds.
+/// If a problem returns after this time, its alert is about a new failure. A failure that changes
+/// its kind can be missing for ten seconds.
 const NEW_FAILURE_AFTER: Duration = Duration::from_secs(15);
 
 /// The shortest time between two changes of an alert. A higher level does not wait.
@@ -34,13 +34,22 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the alerts are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own network may be the reason.
-fn confirmed_failures(Situation { snapshot, readings, .. }: Situation<'_>) -> FreshFailures {
+/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own
+/// network may be the reason.
+fn confirmed_failures(
+    Situation {
+        snapshot, readings, ..
+    }: Situation<'_>,
+) -> FreshFailures {
     let is_confirmed = |broker: &&BrokerView| {
         let outage = snapshot.outage(broker.id);
-        broker.trouble == Some(BrokerTrouble::DiskHangs) || outage.is_some_and(|outage| outage.cause.is_failure())
+        broker.trouble == Some(BrokerTrouble::DiskHangs)
+            || outage.is_some_and(|outage| outage.cause.is_failure())
     };
-    FreshFailures::of(observed_brokers(snapshot).iter().filter(is_confirmed), readings)
+    FreshFailures::of(
+        observed_brokers(snapshot).iter().filter(is_confirmed),
+        readings,
+    )
 }
 
 /// Remembers how long each problem has lasted.
@@ -77,16 +86,25 @@ impl AlertTracker {
     ) -> BTreeMap<String, Notification> {
         self.check_due_at = now.at.plus(CHECK_INTERVAL);
         let topology = &situation.snapshot.topology;
-        self.writes_wait_since = situation.readings.partitions_that_wait().map(|waiting| waiting.since).min();
+        self.writes_wait_since = situation
+            .readings
+            .partitions_that_wait()
+            .map(|waiting| waiting.since)
+            .min();
         let failures = confirmed_failures(situation);
-        let is_current =
-            |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
-        let judged = self.judged.take().filter(is_current).unwrap_or_else(|| JudgedTopology {
-            topology: Arc::clone(topology),
-            unhealthy: failures.unhealthy_partitions(topology),
-            lost_replicas: unexplained_losses(situation.state, topology),
-            failures,
-        });
+        let is_current = |judged: &JudgedTopology| {
+            Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures
+        };
+        let judged = self
+            .judged
+            .take()
+            .filter(is_current)
+            .unwrap_or_else(|| JudgedTopology {
+                topology: Arc::clone(topology),
+                unhealthy: failures.unhealthy_partitions(topology),
+                lost_replicas: unexplained_losses(situation.state, topology),
+                failures,
+            });
         let problems = problems(situation, &judged);
         self.judged = Some(judged);
         self.update(now, problems, known)
@@ -98,19 +116,29 @@ impl AlertTracker {
         problems: Vec<AlertProblem>,
         known: &BTreeMap<String, Notification>,
     ) -> BTreeMap<String, Notification> {
-        self.lasting.retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
+        self.lasting
+            .retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
         self.alerts.retain(|key, _| known.contains_key(key));
         let mut active = BTreeMap::new();
-        let problems: Vec<_> = problems.into_iter().map(|problem| (self.level(now.at, &problem), problem)).collect();
-        // If the reason for an outage changes, its page stays until the alert about the new reason has become one.
+        let problems: Vec<_> = problems
+            .into_iter()
+            .map(|problem| (self.level(now.at, &problem), problem))
+            .collect();
+        // If the reason for an outage changes, its page stays until the alert about the new reason
+        // has become one.
         let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, AlertProblem)| {
             let is_page = |alert: &Notification| alert.level == AlertLevel::Page;
-            problem.levels.iter().any(|(level, _)| *level == AlertLevel::Page)
+            problem
+                .levels
+                .iter()
+                .any(|(level, _)| *level == AlertLevel::Page)
                 && *level != Some(AlertLevel::Page)
                 && !known.get(&problem.key).is_some_and(is_page)
         };
         if problems.iter().any(is_no_page_yet) {
-            let pages = known.iter().filter(|(_, alert)| alert.level == AlertLevel::Page);
+            let pages = known
+                .iter()
+                .filter(|(_, alert)| alert.level == AlertLevel::Page);
             active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
         }
         for (level, problem) in problems {
@@ -120,27 +148,52 @@ impl AlertTracker {
             let alert = match (known.get(&problem.key), level) {
                 (None, None) => None,
                 (None, Some(level)) => {
-                    self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
+                    self.alerts.insert(
+                        problem.key.clone(),
+                        AlertTimes {
+                            justified_at: now.at,
+                            changed_at: now.at,
+                        },
+                    );
                     let since_wall_ms = self.began_wall_ms(now, &problem, level);
                     let alert = Notification::new(&problem.key, level, "", since_wall_ms);
-                    Some(problem.text.written_into(Notification { incident: problem.incident, ..alert }))
+                    Some(problem.text.written_into(Notification {
+                        incident: problem.incident,
+                        ..alert
+                    }))
                 }
                 (Some(alert), level) => self.changed(now, alert, problem, level),
             };
             active.extend(alert.map(|alert| (alert.key.clone(), alert)));
         }
         // A problem that has just disappeared may return.
-        let gone: Vec<&Notification> = known.values().filter(|alert| !active.contains_key(&alert.key)).collect();
-        let is_new_leader = now.at.since(*self.first_check_at.get_or_insert(now.at)) < GROUPS_JUDGED_WITHIN;
+        let gone: Vec<&Notification> = known
+            .values()
+            .filter(|alert| !active.contains_key(&alert.key))
+            .collect();
+        let is_new_leader =
+            now.at.since(*self.first_check_at.get_or_insert(now.at)) < GROUPS_JUDGED_WITHIN;
         for alert in gone {
             let is_inherited = !self.alerts.contains_key(&alert.key);
-            if is_new_leader && is_inherited && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str()) {
+            if is_new_leader
+                && is_inherited
+                && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str())
+            {
                 active.insert(alert.key.clone(), alert.clone());
                 continue;
             }
             let (key, incident) = (alert.key.clone(), alert.incident);
-            let over = AlertProblem { key, incident, text: over(alert), since_wall_ms: None, levels: Vec::new() };
-            active.extend(self.changed(now, alert, over, None).map(|alert| (alert.key.clone(), alert)));
+            let over = AlertProblem {
+                key,
+                incident,
+                text: over(alert),
+                since_wall_ms: None,
+                levels: Vec::new(),
+            };
+            active.extend(
+                self.changed(now, alert, over, None)
+                    .map(|alert| (alert.key.clone(), alert)),
+            );
         }
         active
     }
@@ -149,7 +202,10 @@ impl AlertTracker {
     fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
         let mut highest = None;
         for (level, after) in &problem.levels {
-            let times = self.lasting.entry((problem.key.clone(), *level, *after)).or_insert((now, now));
+            let times = self
+                .lasting
+                .entry((problem.key.clone(), *level, *after))
+                .or_insert((now, now));
             times.1 = now;
             if *after <= now.since(times.0) {
                 highest = highest.max(Some(*level));
@@ -158,20 +214,36 @@ impl AlertTracker {
         highest
     }
 
-    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page begins when clients notice
-    /// something, also if its broker has had an incident for much longer.
+    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page
+    /// begins when clients notice something, also if its broker has had an incident for much
+    /// longer.
     fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
         let is_page = level == AlertLevel::Page;
-        let levels = problem.levels.iter().filter(|(other, _)| !is_page || *other == AlertLevel::Page);
-        let times = levels.filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
-        let writes_wait_since = if is_page { self.writes_wait_since } else { None };
-        let first = times.map(|(first, _)| *first).chain(writes_wait_since).min();
+        let levels = problem
+            .levels
+            .iter()
+            .filter(|(other, _)| !is_page || *other == AlertLevel::Page);
+        let times = levels
+            .filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
+        let writes_wait_since = if is_page {
+            self.writes_wait_since
+        } else {
+            None
+        };
+        let first = times
+            .map(|(first, _)| *first)
+            .chain(writes_wait_since)
+            .min();
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or_default();
-        let noticed = now.wall_ms.saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
+        let noticed = now
+            .wall_ms
+            .saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
         match problem.since_wall_ms {
             Some(since) if !is_page => since,
             // The incident began shortly before, so it is the same failure.
-            Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => since.min(noticed),
+            Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => {
+                since.min(noticed)
+            }
             _ => noticed,
         }
     }
@@ -190,7 +262,9 @@ impl AlertTracker {
         }
         if let Some(level) = level {
             let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
-            if becomes_page || NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at) {
+            if becomes_page
+                || NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at)
+            {
                 since_wall_ms = self.began_wall_ms(time, &problem, level);
             }
             self.times(now, &alert.key).justified_at = now;
@@ -198,9 +272,20 @@ impl AlertTracker {
             return None;
         }
         // If a level may soon be justified again, the alert keeps it.
-        let soon = problem.levels.iter().filter(|(_, after)| *after <= END_AFTER).map(|(level, _)| *level).max();
-        let level = level.max(soon.map(|soon| soon.min(alert.level))).unwrap_or(AlertLevel::Information);
-        let new = problem.text.written_into(Notification { level, since_wall_ms, ..alert.clone() });
+        let soon = problem
+            .levels
+            .iter()
+            .filter(|(_, after)| *after <= END_AFTER)
+            .map(|(level, _)| *level)
+            .max();
+        let level = level
+            .max(soon.map(|soon| soon.min(alert.level)))
+            .unwrap_or(AlertLevel::Information);
+        let new = problem.text.written_into(Notification {
+            level,
+            since_wall_ms,
+            ..alert.clone()
+        });
         let times = self.times(now, &alert.key);
         if new == *alert || level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL {
             return Some(alert.clone());
@@ -209,7 +294,8 @@ impl AlertTracker {
         Some(new)
     }
 
-    /// Returns whether a level of the problem is about to be justified. The alert would begin again soon after its end.
+    /// Returns whether a level of the problem is about to be justified. The alert would begin again
+    /// soon after its end.
     fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
         problem.levels.iter().any(|(level, after)| {
             let times = self.lasting.get(&(problem.key.clone(), *level, *after));
@@ -224,6 +310,9 @@ impl AlertTracker {
 
     /// A new leader does not know the times of the alerts that it takes over, so they begin now.
     fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
-        self.alerts.entry(key.to_owned()).or_insert(AlertTimes { justified_at: now, changed_at: now })
+        self.alerts.entry(key.to_owned()).or_insert(AlertTimes {
+            justified_at: now,
+            changed_at: now,
+        })
     }
 }

@@ -7,7 +7,9 @@ use crate::control::failover::decision::DecisionContext;
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure};
 use crate::decide::policy::Mode;
-use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus};
+use tanist_model::change::{
+    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus,
+};
 use tanist_model::ids::{Actor, RequestId};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
@@ -17,45 +19,83 @@ use tanist_model::topology::BrokerState;
 /// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);
 
-/// Records the state of the cluster before the first step of a change, and the throttles that this step replaces.
+/// Records the state of the cluster before the first step of a change, and the throttles that this
+/// step replaces.
 pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) {
     // A change that somebody has paused and resumed begins again.
     if change.has_begun() {
         return;
     }
     let (state, readings) = (round.step.state, round.step.observations.tracker.readings());
-    let throttles = foreign_throttles(&change.plan, readings, state.changes.values(), round.snapshot.taken_at);
+    let throttles = foreign_throttles(
+        &change.plan,
+        readings,
+        state.changes.values(),
+        round.snapshot.taken_at,
+    );
     if change.began.is_some() && throttles == change.foreign_throttles {
         return;
     }
     if let Some(cluster) = measure(&change.plan, readings, &state.past_changes()) {
-        round.records.write_change(id, ChangeRecord::Began { cluster, throttles });
+        round
+            .records
+            .write_change(id, ChangeRecord::Began { cluster, throttles });
     }
 }
 
-/// Records what the last change has done, once the cluster is calm. If new leaders have made things worse, Tanist restores
-/// the old ones.
+/// Records what the last change has done, once the cluster is calm. If new leaders have made things
+/// worse, Tanist restores the old ones.
 pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
-    let (state, now, policy) = (round.step.state, round.snapshot.taken_at, &round.step.options.policy);
+    let (state, now, policy) = (
+        round.step.state,
+        round.snapshot.taken_at,
+        &round.step.options.policy,
+    );
     // An older change cannot be told apart from the last one.
-    let last = state.changes.iter().filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)));
-    let Some(((began_at, before), id, change)) = last.max_by_key(|((at, _), id, _)| (*at, *id)) else { return };
-    let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else { return };
+    let last = state
+        .changes
+        .iter()
+        .filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)));
+    let Some(((began_at, before), id, change)) = last.max_by_key(|((at, _), id, _)| (*at, *id))
+    else {
+        return;
+    };
+    let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else {
+        return;
+    };
     let (wait, ended_ago) = (policy.change.measure_after, now.since(ended_at));
-    let is_due = change.effect.is_none() && wait <= ended_ago && ended_ago < wait.saturating_add(MEASURED_WITHIN);
+    let is_due = change.effect.is_none()
+        && wait <= ended_ago
+        && ended_ago < wait.saturating_add(MEASURED_WITHIN);
     // Other brokers are meant to be busier after a demotion.
     if !is_due || change.plan.request.demotes_or_promotes() || !is_calm(round) {
         return;
     }
-    let (readings, past) = (round.step.observations.tracker.readings(), state.past_changes());
-    let Some(after) = measure(&change.plan, readings, &past) else { return };
-    let effect = change_effect(&change.plan, before, after, ended_at.since(*began_at), readings);
+    let (readings, past) = (
+        round.step.observations.tracker.readings(),
+        state.past_changes(),
+    );
+    let Some(after) = measure(&change.plan, readings, &past) else {
+        return;
+    };
+    let effect = change_effect(
+        &change.plan,
+        before,
+        after,
+        ended_at.since(*began_at),
+        readings,
+    );
     let is_worse = !effect.worse.is_empty();
     // What passes by itself is no reason to alarm anybody.
     if is_worse && ended_ago < wait.saturating_mul(2) {
         return;
     }
-    round.records.write_change(id, ChangeRecord::Measured { effect: Box::new(effect) });
+    round.records.write_change(
+        id,
+        ChangeRecord::Measured {
+            effect: Box::new(effect),
+        },
+    );
     let constraints = &round.snapshot.constraints;
     let may_act = policy.mode == Mode::Auto && !constraints.paused;
     if is_worse
@@ -69,7 +109,12 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
 }
 
 /// Records a change that Tanist itself requests, and that needs no approval.
-pub(super) fn start_own_change(records: &mut RecordWriter, now: LogTime, plan: Arc<ChangePlan>, request: RequestId) {
+pub(super) fn start_own_change(
+    records: &mut RecordWriter,
+    now: LogTime,
+    plan: Arc<ChangePlan>,
+    request: RequestId,
+) {
     let record = ChangeRecord::Requested {
         plan,
         approvals_needed: 0,
@@ -85,16 +130,38 @@ pub(super) fn start_own_change(records: &mut RecordWriter, now: LogTime, plan: A
 
 /// Returns whether nothing but the change can be the reason for a difference.
 fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
-    let has_replicas = |broker| round.snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
-    !round.step.state.incidents.values().any(|incident| has_replicas(&incident.finding.broker)) && is_idle(round)
+    let has_replicas = |broker| {
+        round
+            .snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| 0 < load.replicas)
+    };
+    !round
+        .step
+        .state
+        .incidents
+        .values()
+        .any(|incident| has_replicas(&incident.finding.broker))
+        && is_idle(round)
 }
 
-/// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment runs.
+/// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment
+/// runs.
 pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
     let (state, snapshot) = (round.step.state, round.snapshot);
-    let has_replicas = |broker| snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
+    let has_replicas = |broker| {
+        snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| 0 < load.replicas)
+    };
     let mut brokers = snapshot.topology.brokers.iter();
     state.intents.is_empty()
         && !brokers.any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(id))
-        && !snapshot.topology.partitions.values().any(|partition| partition.reassigning)
+        && !snapshot
+            .topology
+            .partitions
+            .values()
+            .any(|partition| partition.reassigning)
 }

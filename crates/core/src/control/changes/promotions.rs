@@ -12,31 +12,49 @@ use crate::decide::plan::is_stable;
 use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{BrokerId, RequestId};
 
-/// How long Tanist waits after a promotion has failed or was rejected, before it requests the next one.
+/// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
+/// one.
 const REPEAT_AFTER: Duration = Duration::from_mins(10);
 
-/// Starts the promotion of the brokers that are due. It needs no approval, because the end was a part of the demotion.
+/// Starts the promotion of the brokers that are due. It needs no approval, because the end was a
+/// part of the demotion.
 pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
     end_promotions_in_maintenance(round);
     let state = round.step.state;
-    let brokers: BTreeSet<BrokerId> = state.demotions.keys().copied().filter(|id| is_due(round, *id)).collect();
+    let brokers: BTreeSet<BrokerId> = state
+        .demotions
+        .keys()
+        .copied()
+        .filter(|id| is_due(round, *id))
+        .collect();
     if cannot_act(round.step).is_none()
         && !brokers.is_empty()
         && state.queue().is_empty()
         && let Ok(plan) = round.step.plan_now(&ChangeRequest::Promote { brokers })
     {
-        start_own_change(round.records, round.snapshot.taken_at, plan, RequestId(state.head.index.0));
+        start_own_change(
+            round.records,
+            round.snapshot.taken_at,
+            plan,
+            RequestId(state.head.index.0),
+        );
     }
 }
 
 fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     let (state, snapshot, policy) = (round.step.state, round.snapshot, &round.step.options.policy);
     let (now, constraints) = (snapshot.taken_at, &snapshot.constraints);
-    let is_over = state.demotions.get(&broker).and_then(|demotion| demotion.until).is_some_and(|until| until <= now);
+    let is_over = state
+        .demotions
+        .get(&broker)
+        .and_then(|demotion| demotion.until)
+        .is_some_and(|until| until <= now);
     let was_tried = |change: &Change| {
         matches!(&change.plan.request, ChangeRequest::Promote { brokers } if brokers.contains(&broker))
             && change.status != ChangeStatus::Done
-            && change.ended_at.is_none_or(|at| now.since(at) < REPEAT_AFTER)
+            && change
+                .ended_at
+                .is_none_or(|at| now.since(at) < REPEAT_AFTER)
     };
     is_over
         && !constraints.maintenance.contains(&broker)
@@ -49,14 +67,19 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
         && is_in_sync(broker, &snapshot.topology)
 }
 
-/// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other changes behind them.
+/// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other
+/// changes behind them.
 fn end_promotions_in_maintenance(round: &mut DecisionContext<'_, '_>) {
     for (id, change) in round.step.state.queue() {
         if let ChangeRequest::Promote { brokers } = &change.plan.request
-            && let Some(broker) = brokers.intersection(&round.snapshot.constraints.maintenance).next()
+            && let Some(broker) = brokers
+                .intersection(&round.snapshot.constraints.maintenance)
+                .next()
         {
             let why = ChangeRefusal::InMaintenance { broker: *broker };
-            round.records.write_status(id, ChangeStatus::OutOfDate { why });
+            round
+                .records
+                .write_status(id, ChangeStatus::OutOfDate { why });
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Carries out requested changes, one after the other.
 //!
-//! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data, no plan runs, so a
-//! failover never waits. If a broker fails, copying stops until the failover is over.
+//! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data,
+//! no plan runs, so a failover never waits. If a broker fails, copying stops until the failover is
+//! over.
 //!
-//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings and new topics do not
-//! wait for it.
+//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
+//! and new topics do not wait for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +21,9 @@ use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set
 use crate::decide::detect::is_unreachable;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
-use tanist_model::change::{Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange};
+use tanist_model::change::{
+    Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange,
+};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
@@ -53,8 +56,14 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     if remove_left_rates(round) == NextRequest::Sent {
         return;
     }
-    let moves_nothing = |(_, change): &(&ChangeId, &Change)| change.is_active() && change.plan.partition_count() == 0;
-    let others = state.changes.iter().filter(moves_nothing).map(|(id, change)| (*id, change));
+    let moves_nothing = |(_, change): &(&ChangeId, &Change)| {
+        change.is_active() && change.plan.partition_count() == 0
+    };
+    let others = state
+        .changes
+        .iter()
+        .filter(moves_nothing)
+        .map(|(id, change)| (*id, change));
     for (id, change) in others.chain(state.queue().into_iter().take(1)) {
         if !is_backing_off(round, id) && continue_change(round, id, change) == NextRequest::Sent {
             return;
@@ -63,7 +72,10 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
 }
 
 fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
-    round.incidents.get(&id.0).is_some_and(|memory| memory.is_backing_off(round.step.now.at))
+    round
+        .incidents
+        .get(&id.0)
+        .is_some_and(|memory| memory.is_backing_off(round.step.now.at))
 }
 
 /// Removes the throttle rates that a change had to leave on brokers, once these are back.
@@ -73,23 +85,35 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
     if state.changes.values().any(|change| change.needs_cleanup) {
         return NextRequest::Waits;
     }
-    for (id, change) in state.changes.iter().filter(|(_, change)| !change.rates_left_on.is_empty()) {
-        let step = cleanup(change, round).filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
-        if step.is_some_and(|step| send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent) {
+    for (id, change) in state
+        .changes
+        .iter()
+        .filter(|(_, change)| !change.rates_left_on.is_empty())
+    {
+        let step = cleanup(change, round)
+            .filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
+        if step.is_some_and(|step| {
+            send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent
+        }) {
             return NextRequest::Sent;
         }
     }
     NextRequest::Waits
 }
 
-/// Returns the step that removes what is left of a change's throttle, without the settings of brokers that have failed.
+/// Returns the step that removes what is left of a change's throttle, without the settings of
+/// brokers that have failed.
 fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
     let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
     let mut step = change.cleanup()?;
     if let ChangeStep::ChangeSettings { settings } = &mut step {
-        let works = |broker| snapshot.topology.is_active(broker) && !is_unreachable(broker, snapshot, policy);
+        let works = |broker| {
+            snapshot.topology.is_active(broker) && !is_unreachable(broker, snapshot, policy)
+        };
         settings.retain(|setting| match setting.owner.broker() {
-            Some(broker) => works(broker) && (change.needs_cleanup || change.rates_left_on.contains(&broker)),
+            Some(broker) => {
+                works(broker) && (change.needs_cleanup || change.rates_left_on.contains(&broker))
+            }
             None => change.needs_cleanup,
         });
     }
@@ -103,13 +127,23 @@ enum NextRequest {
     Waits,
 }
 
-fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> NextRequest {
+fn continue_change(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+) -> NextRequest {
     let copies = watch_copies(round, id, change);
     let is_recent = |incident: &&Incident| {
-        round.snapshot.taken_at.since(round.step.state.failed_at(incident.finding.broker)) < WAIT_AFTER_FAILURE
+        round
+            .snapshot
+            .taken_at
+            .since(round.step.state.failed_at(incident.finding.broker))
+            < WAIT_AFTER_FAILURE
     };
     let has_failed = |again: bool| {
-        failures(round.step.state).filter(is_recent).any(|incident| (incident.failure_count() > 1) == again)
+        failures(round.step.state)
+            .filter(is_recent)
+            .any(|incident| (incident.failure_count() > 1) == again)
     };
     let stop = if copies.must_stop || has_failed(false) {
         StopCopies::All
@@ -119,7 +153,9 @@ fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &C
         StopCopies::None
     };
     match next_part(change, round, stop) {
-        NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. }) if copies.disturb_others => {
+        NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. })
+            if copies.disturb_others =>
+        {
             record_waiting(round, id.0, Inaction::ReplicasBehind);
         }
         NextPart::Send(stage @ ChangeStage::Step(_), ChangeStep::Reassign { partitions }) => {
@@ -130,7 +166,13 @@ fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &C
         NextPart::Copying => {
             if let Some(bytes_per_s) = copies.new_rate {
                 let step = set_throttle(&change.plan, bytes_per_s);
-                return send(round, id, change, ChangeStage::Throttle { bytes_per_s }, step);
+                return send(
+                    round,
+                    id,
+                    change,
+                    ChangeStage::Throttle { bytes_per_s },
+                    step,
+                );
             }
         }
         NextPart::Wait => {}
@@ -147,18 +189,39 @@ fn reassign(
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
 ) -> NextRequest {
-    let broker_down =
-        |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
-    let (waiting, possible): (Vec<ReplicaChange>, _) =
-        partitions.into_iter().partition(|change| broker_down(change).is_some());
+    let broker_down = |change: &ReplicaChange| {
+        change
+            .added()
+            .find(|broker| !round.snapshot.topology.is_active(*broker))
+    };
+    let (waiting, possible): (Vec<ReplicaChange>, _) = partitions
+        .into_iter()
+        .partition(|change| broker_down(change).is_some());
     let (Some(broker), []) = (waiting.first().and_then(broker_down), possible.as_slice()) else {
-        return send(round, id, change, stage, ChangeStep::Reassign { partitions: possible });
+        return send(
+            round,
+            id,
+            change,
+            stage,
+            ChangeStep::Reassign {
+                partitions: possible,
+            },
+        );
     };
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
     if down.any(|incident| {
-        WAIT_FOR_BROKER <= round.snapshot.taken_at.since(round.step.state.failed_at(incident.finding.broker))
+        WAIT_FOR_BROKER
+            <= round
+                .snapshot
+                .taken_at
+                .since(round.step.state.failed_at(incident.finding.broker))
     }) {
-        round.records.write_status(id, ChangeStatus::OutOfDate { why: ChangeRefusal::BrokerDown { broker } });
+        round.records.write_status(
+            id,
+            ChangeStatus::OutOfDate {
+                why: ChangeRefusal::BrokerDown { broker },
+            },
+        );
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
     }
@@ -166,37 +229,55 @@ fn reassign(
 }
 
 fn failures(state: &State) -> impl Iterator<Item = &Incident> {
-    state.incidents.values().filter(|incident| incident.finding.kind.is_failure())
+    state
+        .incidents
+        .values()
+        .filter(|incident| incident.finding.kind.is_failure())
 }
 
 /// Which running copies must stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StopCopies {
     None,
-    /// Those of partitions with a replica on a broker that keeps failing. Otherwise, no copy would ever end.
+    /// Those of partitions with a replica on a broker that keeps failing. Otherwise, no copy would
+    /// ever end.
     OfFailedBrokers,
     /// Others take over the partitions of a failed broker, and copying must not delay that.
     All,
 }
 
-/// Returns whether a partition keeps all complete copies that it needs if copying stops, because Kafka then deletes the new
-/// replicas. While others are missing, one of them may be the last spare one.
-fn keeps_enough_replicas(change: &ReplicaChange, topology: &Topology, dead: &BTreeSet<BrokerId>) -> bool {
-    let Some(partition) = topology.partitions.get(&change.partition) else { return false };
+/// Returns whether a partition keeps all complete copies that it needs if copying stops, because
+/// Kafka then deletes the new replicas. While others are missing, one of them may be the last spare
+/// one.
+fn keeps_enough_replicas(
+    change: &ReplicaChange,
+    topology: &Topology,
+    dead: &BTreeSet<BrokerId>,
+) -> bool {
+    let Some(partition) = topology.partitions.get(&change.partition) else {
+        return false;
+    };
     let in_sync = || partition.isr.iter().filter(|broker| !dead.contains(broker));
-    let left = in_sync().filter(|broker| change.from.contains(broker)).count();
+    let left = in_sync()
+        .filter(|broker| change.from.contains(broker))
+        .count();
     0 < left && (left == in_sync().count() || left == change.from.len())
 }
 
-/// Returns the partitions whose replicas have another order than before the change. Kafka puts them into the order of the
-/// new list and leaves it so when copying stops. Minutes later, it would elect other leaders.
+/// Returns the partitions whose replicas have another order than before the change. Kafka puts them
+/// into the order of the new list and leaves it so when copying stops. Minutes later, it would
+/// elect other leaders.
 fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<ReplicaChange> {
     let restore = |change: &ReplicaChange| {
         let current = &topology.partitions.get(&change.partition)?.replicas;
         let is_reordered = *current != change.from && has_same_brokers(current, &change.from);
         // A failback will restore the order from before a failover.
         let awaits_failback = state.original_orders.contains_key(&change.partition);
-        let restored = || ReplicaChange { from: current.clone(), to: change.from.clone(), partition: change.partition };
+        let restored = || ReplicaChange {
+            from: current.clone(),
+            to: change.from.clone(),
+            partition: change.partition,
+        };
         (is_reordered && !awaits_failback).then(restored)
     };
     // If Kafka refuses the old order, removing the throttle matters more.
@@ -216,38 +297,81 @@ enum NextPart {
 
 fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
     let (topology, reassigning) = (&round.snapshot.topology, &round.snapshot.reassigning);
-    let cleanup = || if change.needs_cleanup { cleanup(change, round) } else { None };
+    let cleanup = || {
+        if change.needs_cleanup {
+            cleanup(change, round)
+        } else {
+            None
+        }
+    };
     if change.status != ChangeStatus::Running || stop != StopCopies::None {
         let is_copied = |id: &PartitionId| {
-            reassigning.contains(id) || topology.partitions.get(id).is_some_and(|partition| partition.reassigning)
+            reassigning.contains(id)
+                || topology
+                    .partitions
+                    .get(id)
+                    .is_some_and(|partition| partition.reassigning)
         };
-        let dead: BTreeSet<BrokerId> = failures(round.step.state).map(|incident| incident.finding.broker).collect();
+        let dead: BTreeSet<BrokerId> = failures(round.step.state)
+            .map(|incident| incident.finding.broker)
+            .collect();
         let must_stop = |moved: &ReplicaChange| {
-            let replicas = topology.partitions.get(&moved.partition).map(|partition| &partition.replicas);
-            let has_failed = replicas.is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
-            stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running || has_failed
+            let replicas = topology
+                .partitions
+                .get(&moved.partition)
+                .map(|partition| &partition.replicas);
+            let has_failed = replicas
+                .is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
+            stop != StopCopies::OfFailedBrokers
+                || change.status != ChangeStatus::Running
+                || has_failed
         };
-        let copied = change.plan.replica_changes().filter(|moved| is_copied(&moved.partition));
-        let stopped = copied.filter(|moved| must_stop(moved) && keeps_enough_replicas(moved, topology, &dead));
+        let copied = change
+            .plan
+            .replica_changes()
+            .filter(|moved| is_copied(&moved.partition));
+        let stopped = copied
+            .filter(|moved| must_stop(moved) && keeps_enough_replicas(moved, topology, &dead));
         let partitions: PartitionSet = stopped.map(|moved| moved.partition).collect();
         if !partitions.is_empty() {
-            return NextPart::Send(ChangeStage::StopCopying, ChangeStep::CancelReassignments { partitions });
+            return NextPart::Send(
+                ChangeStage::StopCopying,
+                ChangeStep::CancelReassignments { partitions },
+            );
         }
         // While a copy is kept because others are missing, its throttle must stay.
-        let is_copying = change.plan.replica_changes().any(|moved| is_copied(&moved.partition));
+        let is_copying = change
+            .plan
+            .replica_changes()
+            .any(|moved| is_copied(&moved.partition));
         if change.status == ChangeStatus::Running || is_copying {
             return NextPart::Wait;
         }
-        let partitions = if dead.is_empty() { reordered(change, round.step.state, topology) } else { Vec::new() };
+        let partitions = if dead.is_empty() {
+            reordered(change, round.step.state, topology)
+        } else {
+            Vec::new()
+        };
         if !partitions.is_empty() {
-            return NextPart::Send(ChangeStage::StopCopying, ChangeStep::Reassign { partitions });
+            return NextPart::Send(
+                ChangeStage::StopCopying,
+                ChangeStep::Reassign { partitions },
+            );
         }
-        return cleanup().map_or(NextPart::Wait, |step| NextPart::Send(ChangeStage::Cleanup, step));
+        return cleanup().map_or(NextPart::Wait, |step| {
+            NextPart::Send(ChangeStage::Cleanup, step)
+        });
     }
-    match next_step(&change.plan, usize::from(change.steps_done), topology, reassigning) {
-        NextStep::Send { index, step } => {
-            NextPart::Send(ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)), step)
-        }
+    match next_step(
+        &change.plan,
+        usize::from(change.steps_done),
+        topology,
+        reassigning,
+    ) {
+        NextStep::Send { index, step } => NextPart::Send(
+            ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
+            step,
+        ),
         NextStep::Copying { .. } => NextPart::Copying,
         NextStep::Done => match cleanup().filter(ChangeStep::is_not_empty) {
             Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
@@ -275,9 +399,16 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
         return Copies::default();
     };
     // Replicas on a broker that keeps failing are behind for another reason.
-    let unstable = round.step.state.incidents.values().filter(|incident| incident.failure_count() > 1);
+    let unstable = round
+        .step
+        .state
+        .incidents
+        .values()
+        .filter(|incident| incident.failure_count() > 1);
     let unstable: BTreeSet<BrokerId> = unstable.map(|incident| incident.finding.broker).collect();
-    let watch = memory.throttle.get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
+    let watch = memory
+        .throttle
+        .get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
     let current = change.throttle_bytes_per_s.unwrap_or(planned);
     let rate = watch.next_rate(now, &change.plan, topology, &unstable, current);
     Copies {
@@ -299,11 +430,21 @@ fn send(
     if !change.has_begun() && 0 < change.plan.partition_count() {
         let readings = round.step.observations.tracker.readings();
         if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
-            round.records.write_status(id, ChangeStatus::OutOfDate { why });
+            round
+                .records
+                .write_status(id, ChangeStatus::OutOfDate { why });
             return NextRequest::Waits;
         }
     }
-    let plan = match plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
+    let plan = match plan_of(
+        step,
+        Origin::Change {
+            change: id,
+            stage,
+            by: change.by.clone(),
+        },
+        round,
+    ) {
         Ok(plan) => plan,
         Err(why) => {
             record_waiting(round, id.0, Inaction::NoPlan(why));
@@ -313,12 +454,24 @@ fn send(
     let proposal = Proposal::guarded(plan, snapshot, policy);
     if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
         let can_pass = |objection: &Objection| {
-            !matches!(objection, Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_))
+            !matches!(
+                objection,
+                Objection::NamesUnregistered(_)
+                    | Objection::NamesCordoned(_)
+                    | Objection::MinIsr(_)
+            )
         };
         match stage {
             ChangeStage::Step(step) if !objections.iter().all(can_pass) => {
                 let (step, refusal) = (step.saturating_add(1), Some(StepRefusal::InvalidReplicas));
-                round.records.write_status(id, ChangeStatus::Failed { step, refusal, kafka_message: None });
+                round.records.write_status(
+                    id,
+                    ChangeStatus::Failed {
+                        step,
+                        refusal,
+                        kafka_message: None,
+                    },
+                );
             }
             _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
         }
@@ -329,12 +482,25 @@ fn send(
         && change.approvals.is_empty()
         && let Some((plan, digest)) = proposal.plan()
     {
-        let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change: Some(change) };
+        let subject = PlanContext {
+            incident: Some(id.0),
+            finding: None,
+            plan,
+            digest,
+            snapshot,
+            change: Some(change),
+        };
         match awaited_outcome(round.step, round.incidents, subject) {
             None => return NextRequest::Waits,
             Some(ReviewOutcome::Hold(doubt)) => {
                 let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
-                round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at, doubt: Some(doubt) });
+                round.records.write_status(
+                    id,
+                    ChangeStatus::AwaitingApproval {
+                        expires_at,
+                        doubt: Some(doubt),
+                    },
+                );
                 return NextRequest::Waits;
             }
             Some(ReviewOutcome::Proceed(_)) => {}
@@ -346,12 +512,20 @@ fn send(
     }
     let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
     let decision = proposal.decision(snapshot, verdict, review, None);
-    round.records.write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
+    round
+        .records
+        .write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
     NextRequest::Sent
 }
 
-fn plan_of(step: ChangeStep, origin: Origin, round: &DecisionContext<'_, '_>) -> Result<Plan, NoPlan> {
-    let ChangeStep::MoveLeaders { partitions } = step else { return Ok(single_step(origin, step)) };
+fn plan_of(
+    step: ChangeStep,
+    origin: Origin,
+    round: &DecisionContext<'_, '_>,
+) -> Result<Plan, NoPlan> {
+    let ChangeStep::MoveLeaders { partitions } = step else {
+        return Ok(single_step(origin, step));
+    };
     let order = |change: ReplicaChange| OriginalAssignment {
         partitions: [change.partition].into_iter().collect(),
         leader: change.to.first().copied(),
@@ -368,11 +542,28 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         return;
     }
     let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
-    let NextStep::Send { index, step } = next else { return };
+    let NextStep::Send { index, step } = next else {
+        return;
+    };
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
-    if let Ok(plan) = &plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
+    if let Ok(plan) = &plan_of(
+        step,
+        Origin::Change {
+            change: id,
+            stage,
+            by: change.by.clone(),
+        },
+        round,
+    ) {
         let (digest, change) = (plan_digest(plan), Some(change));
-        let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change };
+        let subject = PlanContext {
+            incident: Some(id.0),
+            finding: None,
+            plan,
+            digest,
+            snapshot,
+            change,
+        };
         request_review_once(round.step, round.incidents, subject);
     }
 }

@@ -6,7 +6,9 @@ use crate::kafka::preflight::second_order;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition};
-use tanist_model::record::{NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
+use tanist_model::record::{
+    NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+};
 use tanist_model::topology::{BrokerState, Partition, PartitionSet, Topology, has_same_brokers};
 
 /// The effects of sent steps that a read-back does not show.
@@ -25,19 +27,31 @@ impl MissingEffects {
     }
 
     pub(super) fn has_lost_replicas(&self) -> bool {
-        self.refused.keys().any(|(_, why)| *why == StepRefusal::ReplicaLost)
+        self.refused
+            .keys()
+            .any(|(_, why)| *why == StepRefusal::ReplicaLost)
     }
 
-    /// Combines the views of two brokers. An effect, or a reason why there is none, counts only if both show it.
+    /// Combines the views of two brokers. An effect, or a reason why there is none, counts only if
+    /// both show it.
     pub(super) fn merge(self, other: Self) -> Self {
         let mut merged = Self::default();
         for (step, partitions) in self.pending.iter().chain(&other.pending) {
             add_partitions(&mut merged.pending, *step, partitions.iter());
         }
-        for (first, second) in [(&self.refused, &other.refused), (&other.refused, &self.refused)] {
+        for (first, second) in [
+            (&self.refused, &other.refused),
+            (&other.refused, &self.refused),
+        ] {
             for ((step, why), partitions) in first {
-                let is_confirmed = |id: &PartitionId| second.get(&(*step, *why)).is_some_and(|set| set.contains(id));
-                merged.add(*step, partitions.iter(), |id| is_confirmed(id).then_some(*why));
+                let is_confirmed = |id: &PartitionId| {
+                    second
+                        .get(&(*step, *why))
+                        .is_some_and(|set| set.contains(id))
+                };
+                merged.add(*step, partitions.iter(), |id| {
+                    is_confirmed(id).then_some(*why)
+                });
             }
         }
         merged
@@ -72,9 +86,13 @@ fn add_partitions<K: Ord>(
 
 /// Returns which effects of the sent steps are missing in a topology.
 ///
-/// The last step that changes a partition determines its expected state. Partitions that Kafka refused count only if
-/// they have lost a replica: Kafka can accept the first list of a fast failover, and refuse the others.
-pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology) -> MissingEffects {
+/// The last step that changes a partition determines its expected state. Partitions that Kafka
+/// refused count only if they have lost a replica: Kafka can accept the first list of a fast
+/// failover, and refuse the others.
+pub(super) fn missing_effects(
+    sent: &[(&Step, &StepStatus)],
+    topology: &Topology,
+) -> MissingEffects {
     let (mut checked, mut missing) = (BTreeSet::new(), MissingEffects::default());
     for (step, status) in sent.iter().rev() {
         if let Action::Unregister { broker } = &step.action {
@@ -91,33 +109,54 @@ pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology
             Some(_) => lasting_difference(step, *id, topology) == Some(StepRefusal::ReplicaLost),
         };
         let unchanged = unchanged.iter().filter(counts);
-        missing.add(step.number, unchanged, |id| lasting_difference(step, *id, topology));
-        checked.extend(step.action.moves().iter().flat_map(|moved| moved.partitions.iter()));
+        missing.add(step.number, unchanged, |id| {
+            lasting_difference(step, *id, topology)
+        });
+        checked.extend(
+            step.action
+                .moves()
+                .iter()
+                .flat_map(|moved| moved.partitions.iter()),
+        );
     }
     missing
 }
 
-/// Returns why a partition will not get the planned replicas, if it has other ones since the decision.
+/// Returns why a partition will not get the planned replicas, if it has other ones since the
+/// decision.
 ///
-/// If somebody else has moved it, nothing is wrong. If it has only lost replicas, the step must not count as done, because
-/// Tanist's own request may be the reason.
+/// If somebody else has moved it, nothing is wrong. If it has only lost replicas, the step must not
+/// count as done, because Tanist's own request may be the reason.
 fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Option<StepRefusal> {
     let partition = topology.partitions.get(&id)?;
-    let planned = step.action.moves().iter().find(|moved| moved.partitions.contains(&id))?;
-    if !planned.is_not_newer_than(partition) || has_same_brokers(&partition.replicas, &planned.new_replicas) {
+    let planned = step
+        .action
+        .moves()
+        .iter()
+        .find(|moved| moved.partitions.contains(&id))?;
+    if !planned.is_not_newer_than(partition)
+        || has_same_brokers(&partition.replicas, &planned.new_replicas)
+    {
         return None;
     }
     let is_planned = |broker: &BrokerId| planned.new_replicas.contains(broker);
     Some(match &step.action {
         _ if !partition.replicas.iter().all(is_planned) => StepRefusal::Stale,
-        Action::RemoveFromIsr { broker, .. } if !partition.replicas.contains(broker) => StepRefusal::ReplicaLost,
+        Action::RemoveFromIsr { broker, .. } if !partition.replicas.contains(broker) => {
+            StepRefusal::ReplicaLost
+        }
         _ => StepRefusal::NotConfirmed,
     })
 }
 
 fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
-    let StepStatus::Done { refused, .. } = status else { return None };
-    refused.iter().find(|(_, set)| set.contains(id)).map(|(why, _)| *why)
+    let StepStatus::Done { refused, .. } = status else {
+        return None;
+    };
+    refused
+        .iter()
+        .find(|(_, set)| set.contains(id))
+        .map(|(why, _)| *why)
 }
 
 /// Returns the partitions of a step with the expected state, and those without it.
@@ -127,20 +166,30 @@ fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, Partition
     for moved in step.action.moves() {
         for id in moved.partitions.iter() {
             // The partition may have been deleted.
-            let Some(partition) = topology.partitions.get(&id) else { continue };
+            let Some(partition) = topology.partitions.get(&id) else {
+                continue;
+            };
             let is_changed = match expected {
                 ExpectedState::ReplicaOrderAndLeader => {
                     has_new_order(step, moved, partition) && moved.is_elected_in(partition)
                 }
                 ExpectedState::BrokerOutOfIsrs | ExpectedState::Accepted => true,
             };
-            if is_changed { changed.push(id) } else { unchanged.push(id) }
+            if is_changed {
+                changed.push(id)
+            } else {
+                unchanged.push(id)
+            }
         }
     }
-    (changed.into_iter().collect(), unchanged.into_iter().collect())
+    (
+        changed.into_iter().collect(),
+        unchanged.into_iter().collect(),
+    )
 }
 
-/// Returns whether a partition has the replicas of a move, as metadata shows it that is newer than the plan.
+/// Returns whether a partition has the replicas of a move, as metadata shows it that is newer than
+/// the plan.
 fn has_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
     let is_newer = match &step.action {
         // The request always raises the leader epoch.
@@ -160,7 +209,8 @@ fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
 /// Returns whether a broker leads no partition and is in no ISR with other members.
 fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
     !topology.partitions.values().any(|partition| {
-        partition.leader == Some(broker) || (1 < partition.isr.len() && partition.isr.contains(&broker))
+        partition.leader == Some(broker)
+            || (1 < partition.isr.len() && partition.isr.contains(&broker))
     })
 }
 
@@ -169,34 +219,56 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
     let mut steps: Vec<StepOutcome> = Vec::new();
     for step in &plan.steps {
         // Before the plan, the order was the one that a later step restores.
-        let follows = if step.when == StepCondition::AfterPreviousStep { steps.last() } else { None };
+        let follows = if step.when == StepCondition::AfterPreviousStep {
+            steps.last()
+        } else {
+            None
+        };
         let status = match follows.map(|previous| &previous.status) {
             Some(StepStatus::NotSent(why)) => StepStatus::NotSent(*why),
             _ => observed_status(step, topology),
         };
-        steps.push(StepOutcome { step: step.number, status, kafka_message: None });
+        steps.push(StepOutcome {
+            step: step.number,
+            status,
+            kafka_message: None,
+        });
     }
     let open_requests = possible_requests(plan, topology);
-    Outcome { plan: digest, status: outcome_status(&steps), steps, timeline: Vec::new(), open_requests }
+    Outcome {
+        plan: digest,
+        status: outcome_status(&steps),
+        steps,
+        timeline: Vec::new(),
+        open_requests,
+    }
 }
 
-/// Returns the fast failovers that an earlier leader may have sent, one for each failed broker. Only that leader knew through
-/// which broker, and whether Kafka has answered.
+/// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.
+/// Only that leader knew through which broker, and whether Kafka has answered.
 fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let held_by: BTreeSet<BrokerId> =
-        topology.brokers.keys().copied().filter(|broker| !failed.contains(broker)).collect();
+    let held_by: BTreeSet<BrokerId> = topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !failed.contains(broker))
+        .collect();
 
     let mut requests = Vec::new();
     for removed in failed {
-        let fast = plan
-            .steps
-            .iter()
-            .filter(|step| matches!(step.action, Action::RemoveFromIsr { broker, .. } if broker == removed));
-        let partitions: PartitionSet =
-            fast.flat_map(|step| step.action.moves()).flat_map(|moved| moved.partitions.iter()).collect();
+        let fast = plan.steps.iter().filter(
+            |step| matches!(step.action, Action::RemoveFromIsr { broker, .. } if broker == removed),
+        );
+        let partitions: PartitionSet = fast
+            .flat_map(|step| step.action.moves())
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
         if !partitions.is_empty() {
-            requests.push(OpenRequest { partitions, held_by: held_by.clone() });
+            requests.push(OpenRequest {
+                partitions,
+                held_by: held_by.clone(),
+            });
         }
     }
     requests
@@ -208,14 +280,18 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
     for step in steps {
         match &step.status {
             StepStatus::Done { applied, refused } => {
-                let unconfirmed = refused.iter().any(|(why, _)| *why == StepRefusal::NotConfirmed);
+                let unconfirmed = refused
+                    .iter()
+                    .any(|(why, _)| *why == StepRefusal::NotConfirmed);
                 has_unconfirmed |= unconfirmed;
                 has_done |= !unconfirmed || !applied.is_empty();
                 // Partitions that have changed since the decision are left to the next plan.
                 has_failed |= refused.iter().any(|(why, _)| *why != StepRefusal::Stale);
             }
             StepStatus::Unanswered | StepStatus::NotConfirmed => return OutcomeStatus::Unknown,
-            StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::DryRun => has_failed = true,
+            StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::DryRun => {
+                has_failed = true
+            }
         }
     }
     match (has_done, has_failed) {
@@ -230,26 +306,41 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
 /// Returns the result of a step that may have been sent, according to the topology.
 fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
     match &step.action {
-        // The change itself finds out how far it got, and only the earlier leader knows whether it has run a command.
+        // The change itself finds out how far it got, and only the earlier leader knows whether it
+        // has run a command.
         Action::Change(_) | Action::Isolate { .. } => StepStatus::Unanswered,
         // A broker without partitions may only be fenced, so its registration has to show it.
-        Action::Unregister { broker } => match topology.brokers.get(broker).map(|broker| broker.state) {
-            Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
-            Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
-                StepStatus::NotSent(NotSentReason::TermChanged)
+        Action::Unregister { broker } => {
+            match topology.brokers.get(broker).map(|broker| broker.state) {
+                Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
+                Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
+                    StepStatus::NotSent(NotSentReason::TermChanged)
+                }
+                Some(BrokerState::Unknown) | None => StepStatus::Unanswered,
             }
-            Some(BrokerState::Unknown) | None => StepStatus::Unanswered,
-        },
-        Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
+        }
+        Action::RemoveFromIsr { .. }
+        | Action::ReorderAndElect { .. }
+        | Action::ElectPreferred { .. } => {
             let (changed, unchanged) = split_by_effect(step, topology);
-            // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by chance.
-            let reorders = step.action.moves().iter().any(|moved| moved.old_replicas != moved.new_replicas);
-            let is_reordered = step.action.moves().iter().any(|moved| is_reordered(step, moved, topology));
+            // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by
+            // chance.
+            let reorders = step
+                .action
+                .moves()
+                .iter()
+                .any(|moved| moved.old_replicas != moved.new_replicas);
+            let is_reordered = step
+                .action
+                .moves()
+                .iter()
+                .any(|moved| is_reordered(step, moved, topology));
             match (changed.is_empty(), unchanged.is_empty()) {
                 (false, true) if is_reordered || !reorders => done_status(changed),
-                (_, false) if is_reordered => {
-                    StepStatus::Done { applied: changed, refused: vec![(StepRefusal::NotConfirmed, unchanged)] }
-                }
+                (_, false) if is_reordered => StepStatus::Done {
+                    applied: changed,
+                    refused: vec![(StepRefusal::NotConfirmed, unchanged)],
+                },
                 _ => StepStatus::NotSent(NotSentReason::TermChanged),
             }
         }
@@ -257,7 +348,10 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
 }
 
 fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
-    let mut partitions = moved.partitions.iter().filter_map(|id| topology.partitions.get(&id));
+    let mut partitions = moved
+        .partitions
+        .iter()
+        .filter_map(|id| topology.partitions.get(&id));
     partitions.any(|partition| {
         let is_new = partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);
         is_new && is_in_new_order(step, moved, partition)
@@ -265,7 +359,10 @@ fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
 }
 
 fn done_status(partitions: PartitionSet) -> StepStatus {
-    StepStatus::Done { applied: partitions, refused: Vec::new() }
+    StepStatus::Done {
+        applied: partitions,
+        refused: Vec::new(),
+    }
 }
 
 #[cfg(test)]
@@ -278,18 +375,36 @@ mod tests {
     #[test]
     fn outcome_of_a_plan_follows_from_the_results_of_its_steps() {
         let set = |partitions: &[i32]| -> PartitionSet {
-            partitions.iter().map(|partition| PartitionId { topic: TopicId([0; 16]), number: *partition }).collect()
+            partitions
+                .iter()
+                .map(|partition| PartitionId {
+                    topic: TopicId([0; 16]),
+                    number: *partition,
+                })
+                .collect()
         };
         let done = |applied: &[i32], refused: &[(StepRefusal, i32)]| StepStatus::Done {
             applied: set(applied),
-            refused: refused.iter().map(|(why, partition)| (*why, set(&[*partition]))).collect(),
+            refused: refused
+                .iter()
+                .map(|(why, partition)| (*why, set(&[*partition])))
+                .collect(),
         };
         let results = [
             ("done", done(&[0], &[])),
             ("partly stale", done(&[0], &[(StepRefusal::Stale, 1)])),
-            ("partly refused", done(&[0], &[(StepRefusal::PreferredNotAvailable, 1)])),
-            ("partly unconfirmed", done(&[0], &[(StepRefusal::NotConfirmed, 1)])),
-            ("all unconfirmed", done(&[], &[(StepRefusal::NotConfirmed, 1)])),
+            (
+                "partly refused",
+                done(&[0], &[(StepRefusal::PreferredNotAvailable, 1)]),
+            ),
+            (
+                "partly unconfirmed",
+                done(&[0], &[(StepRefusal::NotConfirmed, 1)]),
+            ),
+            (
+                "all unconfirmed",
+                done(&[], &[(StepRefusal::NotConfirmed, 1)]),
+            ),
             ("not sent", StepStatus::NotSent(NotSentReason::Paused)),
             ("refused", StepStatus::Refused(StepRefusal::Denied)),
             ("dry run", StepStatus::DryRun),
@@ -300,8 +415,11 @@ mod tests {
         let mut table = String::new();
         for (name, first) in &results {
             let ends = results.iter().map(|(_, second)| {
-                let steps =
-                    [first, second].map(|status| StepOutcome { step: 1, status: status.clone(), kafka_message: None });
+                let steps = [first, second].map(|status| StepOutcome {
+                    step: 1,
+                    status: status.clone(),
+                    kafka_message: None,
+                });
                 format!(" {:.1}", format!("{:?}", outcome_status(&steps)))
             });
             table.push_str(&format!("{name:18}{}\n", ends.collect::<String>()));

@@ -18,36 +18,39 @@ use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
 use tanist_model::plan::{
-    Action, CandidateResult, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
+    Action, CandidateResult, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Step,
+    StepCondition,
 };
-use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal,
+};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
 use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::BrokerState;
 
-/// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup, and while a broker
-/// flaps, they take less.
+/// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup,
+/// and while a broker flaps, they take less.
 const TRANSIENT_FINDING_GRACE: Duration = Duration::from_secs(2);
 
-/// The same for a broker that answers but lags in the metadata log. A burst of records, or a search for the new active
-/// controller, takes a quarter of a second. A broker session takes at least 3 s.
+/// The same for a broker that answers but lags in the metadata log. A burst of records, or a search
+/// for the new active controller, takes a quarter of a second. A broker session takes at least 3 s.
 const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 
-/// How long nodes may abstain before that opens an incident. After a short overload, a node's health
-/// score falls from 8 to below 4 in 5 s.
+/// How long nodes may abstain before that opens an incident. After a short overload, a node's
+/// health score falls from 8 to below 4 in 5 s.
 const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
 
 /// How often `observe` mode records what it would do. The scores change a little in each round.
 const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a plan waits for the log ends that were requested when the broker failed. They arrive within milliseconds,
-/// or within half a second on a busy machine.
+/// How long a plan waits for the log ends that were requested when the broker failed. They arrive
+/// within milliseconds, or within half a second on a busy machine.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// How long a request for approval waits until the failure is classified. Kafka writes two metadata records per second,
-/// so that it takes longer only if the controllers are electing or unreachable.
+/// How long a request for approval waits until the failure is classified. Kafka writes two metadata
+/// records per second, so that it takes longer only if the controllers are electing or unreachable.
 const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A plan that could run, with the guard's ruling.
@@ -63,7 +66,11 @@ impl Proposal {
     /// Lets the guard check a plan that answers no finding.
     pub(crate) fn guarded(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
         let ruling = guard(&plan, None, snapshot, policy);
-        Self::Other(GuardedPlan { digest: plan_digest(&plan), plan, ruling })
+        Self::Other(GuardedPlan {
+            digest: plan_digest(&plan),
+            plan,
+            ruling,
+        })
     }
 
     pub(crate) fn finding(&self) -> Option<&Finding> {
@@ -95,7 +102,8 @@ impl Proposal {
             return Err(why);
         }
         let plan = self.plan().zip(self.ruling());
-        plan.map(|((plan, digest), ruling)| (plan, digest, ruling)).ok_or(Inaction::NoPlan(NoPlan::TopologyUnknown))
+        plan.map(|((plan, digest), ruling)| (plan, digest, ruling))
+            .ok_or(Inaction::NoPlan(NoPlan::TopologyUnknown))
     }
 
     /// Returns the decision for the audit log, with the part of the snapshot that it depends on.
@@ -115,7 +123,10 @@ impl Proposal {
         Decision {
             finding: self.finding().cloned(),
             snapshot: Box::new(pruned),
-            plan: self.plan().map(|(plan, _)| Plan { parent, ..plan.clone() }),
+            plan: self.plan().map(|(plan, _)| Plan {
+                parent,
+                ..plan.clone()
+            }),
             plan_digest: self.plan().map(|(_, digest)| digest),
             ruling: self.ruling().cloned(),
             review,
@@ -145,7 +156,8 @@ impl DecisionContext<'_, '_> {
         let proposal = || Proposal::FromFinding(evaluation.clone());
         let Some(outage) = state.outage(finding.broker) else {
             if self.opens_incident(finding) {
-                self.records.write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
+                self.records
+                    .write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
                 self.decide(IncidentRef::New, &proposal());
             }
             return;
@@ -158,19 +170,29 @@ impl DecisionContext<'_, '_> {
             }
             return;
         }
-        if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy) {
-            self.records.write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
-            // The new failure has attempts of its own, but only once it is recorded.
-            // Before that, the planner also takes a broker that leads nothing for one that has returned to its ISRs.
-            if outage.attempts < ATTEMPTS_MAX && 0 < finding.leaders_to_replace() && !self.predates_last_plan() {
+        if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy)
+        {
+            self.records
+                .write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
+            // The new failure has attempts of its own, but only once it is recorded. Before that,
+            // the planner also takes a broker that leads nothing for one that has returned to its
+            // ISRs.
+            if outage.attempts < ATTEMPTS_MAX
+                && 0 < finding.leaders_to_replace()
+                && !self.predates_last_plan()
+            {
                 self.decide(IncidentRef::Open(id), &proposal());
             }
             return;
         }
-        // After a plan, the broker looks different because of the plan, so the incident keeps its finding.
+        // After a plan, the broker looks different because of the plan, so the incident keeps its
+        // finding.
         let can_change = !outage.has_had_plan() || outage.cause == FindingKind::LeaderUnreachable;
         if outage.cause != finding.kind && can_change {
-            let body = Body::IncidentReclassified { from: outage.cause, to: finding.clone() };
+            let body = Body::IncidentReclassified {
+                from: outage.cause,
+                to: finding.clone(),
+            };
             self.records.write(IncidentRef::Open(id), body);
         }
         if !has_intent && !self.predates_last_plan() {
@@ -178,30 +200,47 @@ impl DecisionContext<'_, '_> {
         }
     }
 
-    /// Returns whether the topology was read before the last plan ended. A new plan would repeat the last one.
+    /// Returns whether the topology was read before the last plan ended. A new plan would repeat
+    /// the last one.
     ///
-    /// Such a topology may still show the failed broker as the leader, and the needless plan could use up an attempt
-    /// (decision 6). The wait is short, because the leader requests a new topology when the outcome is committed. It
-    /// ends after `topology_age_max` at the latest: the guard then says that the topology is too old for any plan.
+    /// Such a topology may still show the failed broker as the leader, and the needless plan could
+    /// use up an attempt (decision 6). The wait is short, because the leader requests a new
+    /// topology when the outcome is committed. It ends after `topology_age_max` at the latest: the
+    /// guard then says that the topology is too old for any plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
         let age = self.snapshot.topology_age;
         let topology_age_max = self.step.options.policy.limits.topology_age_max;
-        self.plan_ended_at.map(|at| self.step.now.at.since(at)).is_some_and(|ago| ago < age && ago < topology_age_max)
+        self.plan_ended_at
+            .map(|at| self.step.now.at.since(at))
+            .is_some_and(|ago| ago < age && ago < topology_age_max)
     }
 
     fn opens_incident(&mut self, finding: &Finding) -> bool {
-        // Operators know that a broker in maintenance is down. If it still is when the maintenance ends, they must know.
-        if self.snapshot.constraints.maintenance.contains(&finding.broker) {
+        // Operators know that a broker in maintenance is down. If it still is when the maintenance
+        // ends, they must know.
+        if self
+            .snapshot
+            .constraints
+            .maintenance
+            .contains(&finding.broker)
+        {
             return false;
         }
         let grace = match finding.kind {
             FindingKind::MetadataLagging => METADATA_LAG_GRACE,
-            FindingKind::Unknown | FindingKind::ConflictingViews if has_only_abstentions(finding) => ABSTENTION_GRACE,
+            FindingKind::Unknown | FindingKind::ConflictingViews
+                if has_only_abstentions(finding) =>
+            {
+                ABSTENTION_GRACE
+            }
             FindingKind::Unknown | FindingKind::ConflictingViews => TRANSIENT_FINDING_GRACE,
             _ => return true,
         };
         let (now, kind) = (self.step.now.at, finding.kind);
-        let since = self.transient_findings.entry(finding.broker).or_insert((kind, now));
+        let since = self
+            .transient_findings
+            .entry(finding.broker)
+            .or_insert((kind, now));
         if since.0 != kind {
             *since = (kind, now);
         }
@@ -211,20 +250,33 @@ impl DecisionContext<'_, '_> {
     /// Decides about a plan and records the result, unless the same decision is already recorded.
     pub(crate) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
         let (state, snapshot) = (self.step.state, self.snapshot);
-        self.records.withdraw_superseded(state, incident, proposal.plan().map(|(_, digest)| digest));
+        self.records.withdraw_superseded(
+            state,
+            incident,
+            proposal.plan().map(|(_, digest)| digest),
+        );
         let (plan, digest, ruling) = match proposal.executable_plan() {
             Ok(executable) => executable,
             Err(why) => return self.record_inaction(incident, proposal, why),
         };
-        let subject =
-            PlanContext { incident: incident.id(), finding: proposal.finding(), plan, digest, snapshot, change: None };
-        let Some((verdict, review)) = self.verdict(subject, ruling) else { return };
+        let subject = PlanContext {
+            incident: incident.id(),
+            finding: proposal.finding(),
+            plan,
+            digest,
+            snapshot,
+            change: None,
+        };
+        let Some((verdict, review)) = self.verdict(subject, ruling) else {
+            return;
+        };
         if let DecidedAction::DoNothing(why) = verdict {
             return self.record_inaction(incident, proposal, why);
         }
         let parent = parent_plan(state, incident.id(), digest);
         let decision = proposal.decision(snapshot, verdict, review, parent);
-        self.records.write(incident, Body::Decided(Box::new(decision)));
+        self.records
+            .write(incident, Body::Decided(Box::new(decision)));
     }
 
     /// Returns the verdict and the outcome of the review.
@@ -236,24 +288,46 @@ impl DecisionContext<'_, '_> {
         ruling: &GuardRuling,
     ) -> Option<(DecidedAction, Option<ReviewOutcome>)> {
         let policy = &self.step.options.policy;
-        let incident = subject.incident.and_then(|id| self.step.state.incidents.get(&id));
+        let incident = subject
+            .incident
+            .and_then(|id| self.step.state.incidents.get(&id));
         match (policy.mode, ruling) {
-            (_, GuardRuling::Held(objections)) => {
-                Some((DecidedAction::DoNothing(Inaction::Held(objections.clone())), None))
-            }
+            (_, GuardRuling::Held(objections)) => Some((
+                DecidedAction::DoNothing(Inaction::Held(objections.clone())),
+                None,
+            )),
             (Mode::Observe, GuardRuling::Allowed | GuardRuling::NeedsApproval { .. }) => {
-                let is_recorded = incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
-                (!is_recorded && self.may_record_would_act(subject.incident))
-                    .then(|| (DecidedAction::WouldAct, Some(review_outcome(self.step, self.incidents, subject))))
+                let is_recorded =
+                    incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
+                (!is_recorded && self.may_record_would_act(subject.incident)).then(|| {
+                    (
+                        DecidedAction::WouldAct,
+                        Some(review_outcome(self.step, self.incidents, subject)),
+                    )
+                })
             }
-            (_, GuardRuling::NeedsApproval { .. }) if awaits_classification(subject, policy) => None,
-            (_, GuardRuling::NeedsApproval { approvals_needed, expires_in, .. }) => {
+            (_, GuardRuling::NeedsApproval { .. }) if awaits_classification(subject, policy) => {
+                None
+            }
+            (
+                _,
+                GuardRuling::NeedsApproval {
+                    approvals_needed,
+                    expires_in,
+                    ..
+                },
+            ) => {
                 let verdict = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
-                Some((verdict, Some(review_outcome(self.step, self.incidents, subject))))
+                Some((
+                    verdict,
+                    Some(review_outcome(self.step, self.incidents, subject)),
+                ))
             }
-            // It needed an approval because of a doubt that is gone by now. The person's answer still holds.
+            // It needed an approval because of a doubt that is gone by now. The person's answer
+            // still holds.
             (_, GuardRuling::Allowed)
-                if incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest)) =>
+                if incident
+                    .is_some_and(|incident| incident.rejected_plans.contains(&subject.digest)) =>
             {
                 None
             }
@@ -266,9 +340,10 @@ impl DecisionContext<'_, '_> {
                 if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
                     return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
                 }
-                // A failback and an isolation wait for their review. During a failover, clients cannot use the partitions, so the
-                // plan runs even if the language model would have doubted it. The guard has allowed the plan, and
-                // safety does not depend on the model (invariant 4).
+                // A failback and an isolation wait for their review. During a failover, clients
+                // cannot use the partitions, so the plan runs even if the language model would have
+                // doubted it. The guard has allowed the plan, and safety does not depend on the
+                // model (invariant 4).
                 let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
                 let outcome = match can_wait {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
@@ -277,32 +352,50 @@ impl DecisionContext<'_, '_> {
                 let act = act_verdict(policy, self.snapshot.taken_at);
                 Some(match outcome {
                     // A person decides about a plan that the language model doubts.
-                    ReviewOutcome::Hold(_) if can_wait => {
-                        (self.approval_verdict(subject, 1, policy.act.approval_expires)?, Some(outcome))
-                    }
-                    // The doubt is about an earlier attempt of this failover. It holds back the failback instead.
-                    ReviewOutcome::Hold(_) => (act, Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview))),
+                    ReviewOutcome::Hold(_) if can_wait => (
+                        self.approval_verdict(subject, 1, policy.act.approval_expires)?,
+                        Some(outcome),
+                    ),
+                    // The doubt is about an earlier attempt of this failover. It holds back the
+                    // failback instead.
+                    ReviewOutcome::Hold(_) => (
+                        act,
+                        Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)),
+                    ),
                     ReviewOutcome::Proceed(_) => (act, Some(outcome)),
                 })
             }
         }
     }
 
-    /// Returns the verdict that asks for approval, unless the plan already waits for it or was rejected.
-    fn approval_verdict(&self, subject: PlanContext<'_>, needed: u8, expires_in: Duration) -> Option<DecidedAction> {
+    /// Returns the verdict that asks for approval, unless the plan already waits for it or was
+    /// rejected.
+    fn approval_verdict(
+        &self,
+        subject: PlanContext<'_>,
+        needed: u8,
+        expires_in: Duration,
+    ) -> Option<DecidedAction> {
         let state = self.step.state;
         let incident = subject.incident.and_then(|id| state.incidents.get(&id));
-        let is_rejected = incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
+        let is_rejected =
+            incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
         if is_rejected || state.pending_approvals.contains_key(&subject.digest) {
             return None;
         }
         let expires_at = self.snapshot.taken_at.plus(expires_in);
-        Some(DecidedAction::AwaitApproval { expires_at, approvals_needed: needed })
+        Some(DecidedAction::AwaitApproval {
+            expires_at,
+            approvals_needed: needed,
+        })
     }
 
     fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
         let Some(id) = incident else { return true };
-        let (now, last) = (self.step.now.at, &mut self.incidents.entry(id).or_default().would_act_at);
+        let (now, last) = (
+            self.step.now.at,
+            &mut self.incidents.entry(id).or_default().would_act_at,
+        );
         if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
             return false;
         }
@@ -312,16 +405,32 @@ impl DecisionContext<'_, '_> {
 
     /// Records why Tanist does not act, at first and then now and then.
     fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
-        // The evidence is in the record of that plan. A copy for each broker of a rack would take megabytes.
+        // The evidence is in the record of that plan. A copy for each broker of a rack would take
+        // megabytes.
         if let Inaction::InPlanFor(_) = why {
-            return incident.id().into_iter().for_each(|id| record_waiting(self, id, why.clone()));
+            return incident
+                .id()
+                .into_iter()
+                .for_each(|id| record_waiting(self, id, why.clone()));
         }
 
         let (state, now) = (self.step.state, self.step.now.at);
-        let parent = proposal.plan().and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
+        let parent = proposal
+            .plan()
+            .and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
         let verdict = DecidedAction::DoNothing(why.clone());
-        let decision = || Body::Decided(Box::new(proposal.decision(self.snapshot, verdict, None, parent)));
-        let Some((id, open)) = incident.id().and_then(|id| Some((id, state.incidents.get(&id)?))) else {
+        let decision = || {
+            Body::Decided(Box::new(proposal.decision(
+                self.snapshot,
+                verdict,
+                None,
+                parent,
+            )))
+        };
+        let Some((id, open)) = incident
+            .id()
+            .and_then(|id| Some((id, state.incidents.get(&id)?)))
+        else {
             return self.records.write(incident, decision());
         };
         let inaction = &mut self.incidents.entry(id).or_default().inaction;
@@ -329,36 +438,72 @@ impl DecisionContext<'_, '_> {
             // Tanist has acted since, so the same reason is new again.
             *inaction = None;
         }
-        let is_recorded = open.inaction.as_ref().is_some_and(|recorded| recorded.same_kind(&why));
+        let is_recorded = open
+            .inaction
+            .as_ref()
+            .is_some_and(|recorded| recorded.same_kind(&why));
         let log = inaction.get_or_insert_with(|| InactionLog::new(now, &why));
         match log.record_round(now, &why, is_recorded) {
             InactionUpdate::New => self.records.write(incident, decision()),
-            InactionUpdate::Ongoing { rounds, lasted } => {
-                self.records.write(incident, Body::InactionRepeated { why: why.clone(), rounds, duration: lasted })
-            }
+            InactionUpdate::Ongoing { rounds, lasted } => self.records.write(
+                incident,
+                Body::InactionRepeated {
+                    why: why.clone(),
+                    rounds,
+                    duration: lasted,
+                },
+            ),
             InactionUpdate::Nothing => {}
         }
     }
 
-    /// Closes an incident, unless a late request can still cost replicas. Tanist would forget where they were.
+    /// Closes an incident, unless a late request can still cost replicas. Tanist would forget where
+    /// they were.
     ///
-    /// The failed broker can be healthy again while another broker still holds the request of its failover
-    /// (decision 5). Without the incident, the leader would stop watching that request, and the guard would no longer
-    /// hold back changes of its partitions. The incident can close once `open_requests.rs` has recorded the end of the
-    /// request.
-    pub(super) fn close_incident(&mut self, id: IncidentId, broker: BrokerId, resolution: Resolution) {
-        if self.step.state.brokers.get(&broker).is_some_and(|record| !record.open_requests.is_empty()) {
+    /// The failed broker can be healthy again while another broker still holds the request of its
+    /// failover (decision 5). Without the incident, the leader would stop watching that request,
+    /// and the guard would no longer hold back changes of its partitions. The incident can close
+    /// once `open_requests.rs` has recorded the end of the request.
+    pub(super) fn close_incident(
+        &mut self,
+        id: IncidentId,
+        broker: BrokerId,
+        resolution: Resolution,
+    ) {
+        if self
+            .step
+            .state
+            .brokers
+            .get(&broker)
+            .is_some_and(|record| !record.open_requests.is_empty())
+        {
             return;
         }
         let incident = IncidentRef::Open(id);
-        let inaction = self.incidents.get_mut(&id).and_then(|memory| memory.inaction.take());
+        let inaction = self
+            .incidents
+            .get_mut(&id)
+            .and_then(|memory| memory.inaction.take());
         if let Some(body) = inaction.and_then(InactionLog::last_record) {
             self.records.write(incident, body);
         }
-        for (plan, _) in self.step.state.pending_approvals.iter().filter(|(_, pending)| pending.incident == id) {
-            self.records.write(incident, Body::Withdrawn { plan: *plan, why: Withdrawal::IncidentClosed });
+        for (plan, _) in self
+            .step
+            .state
+            .pending_approvals
+            .iter()
+            .filter(|(_, pending)| pending.incident == id)
+        {
+            self.records.write(
+                incident,
+                Body::Withdrawn {
+                    plan: *plan,
+                    why: Withdrawal::IncidentClosed,
+                },
+            );
         }
-        self.records.write(incident, Body::IncidentClosed { resolution });
+        self.records
+            .write(incident, Body::IncidentClosed { resolution });
     }
 }
 
@@ -370,7 +515,9 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
         // Tanist never gives up taking back a trial, or cancelling a removal.
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return false,
     };
-    state.outage(broker).is_some_and(|outage| outage.attempts >= attempts_max)
+    state
+        .outage(broker)
+        .is_some_and(|outage| outage.attempts >= attempts_max)
 }
 
 /// Returns whether a failover could run if the running plan gave way.
@@ -388,55 +535,94 @@ pub(crate) fn waits_for_running_plan(evaluation: &EvaluatedFinding, state: &Stat
 /// Returns the verdict that lets a plan run.
 pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecidedAction {
     let until = taken_at.plus(policy.cool_down());
-    DecidedAction::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until }
+    DecidedAction::Act {
+        valid_for: PLAN_VALID_FOR,
+        cool_down_until: until,
+    }
 }
 
-/// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that
-/// ran.
-pub(crate) fn parent_plan(state: &State, incident: Option<IncidentId>, digest: PlanDigest) -> Option<PlanDigest> {
+/// Returns the plan that a new plan of the same incident follows: the one that waits for approval,
+/// or the last that ran.
+pub(crate) fn parent_plan(
+    state: &State,
+    incident: Option<IncidentId>,
+    digest: PlanDigest,
+) -> Option<PlanDigest> {
     let incident = incident?;
-    let pending =
-        state.pending_approvals.iter().filter(|(plan, pending)| pending.incident == incident && **plan != digest);
-    let newest = pending.max_by_key(|(plan, pending)| (pending.record, **plan)).map(|(plan, _)| *plan);
-    let last = || state.incidents.get(&incident)?.last_plan.map(|(plan, _)| plan);
+    let pending = state
+        .pending_approvals
+        .iter()
+        .filter(|(plan, pending)| pending.incident == incident && **plan != digest);
+    let newest = pending
+        .max_by_key(|(plan, pending)| (pending.record, **plan))
+        .map(|(plan, _)| *plan);
+    let last = || {
+        state
+            .incidents
+            .get(&incident)?
+            .last_plan
+            .map(|(plan, _)| plan)
+    };
     newest.or_else(last).filter(|parent| *parent != digest)
 }
 
-/// Returns whether a broker was removed: it is not registered, and no partition has a replica on it.
+/// Returns whether a broker was removed: it is not registered, and no partition has a replica on
+/// it.
 ///
 /// If its process is still running, somebody has to restart or stop it, so the incident stays open.
 fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
     let topology = &snapshot.topology;
-    let is_known = !snapshot.missing.contains(&MissingData::Topology) && !topology.partitions.is_empty();
+    let is_known =
+        !snapshot.missing.contains(&MissingData::Topology) && !topology.partitions.is_empty();
     let broker = topology.brokers.get(&finding.broker);
     let is_registered = broker.is_some_and(|broker| broker.state != BrokerState::Unregistered);
-    let has_replicas = snapshot.loads.get(&finding.broker).is_some_and(|load| 0 < load.replicas);
-    is_known && !is_registered && !has_replicas && finding.kind != FindingKind::UnregisteredButRunning
+    let has_replicas = snapshot
+        .loads
+        .get(&finding.broker)
+        .is_some_and(|load| 0 < load.replicas);
+    is_known
+        && !is_registered
+        && !has_replicas
+        && finding.kind != FindingKind::UnregisteredButRunning
 }
 
 /// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
 ///
-/// This happens to topics that are a few seconds old, because the regular probe reads the log ends every 5 s.
+/// This happens to topics that are a few seconds old, because the regular probe reads the log ends
+/// every 5 s.
 pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot) -> bool {
-    let Some((plan, _)) = evaluation.remedy.plan() else { return false };
-    let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else { return false };
+    let Some((plan, _)) = evaluation.remedy.plan() else {
+        return false;
+    };
+    let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else {
+        return false;
+    };
     let brokers = &own_report.report.brokers;
-    let has_just_failed =
-        brokers.get(&evaluation.finding.broker).is_some_and(|broker| broker.unchanged_for < LOG_ENDS_TIMEOUT);
-    let is_reachable = |id| brokers.get(&id).is_some_and(|broker| broker.reachability == Reachability::Reachable);
+    let has_just_failed = brokers
+        .get(&evaluation.finding.broker)
+        .is_some_and(|broker| broker.unchanged_for < LOG_ENDS_TIMEOUT);
+    let is_reachable = |id| {
+        brokers
+            .get(&id)
+            .is_some_and(|broker| broker.reachability == Reachability::Reachable)
+    };
     let mut candidates = plan.choices.iter().flat_map(|choice| &choice.candidates);
     has_just_failed
         && candidates.any(|candidate| {
-            candidate.result == CandidateResult::Ineligible(Ineligible::LogEndUnknown) && is_reachable(candidate.broker)
+            candidate.result == CandidateResult::Ineligible(Ineligible::LogEndUnknown)
+                && is_reachable(candidate.broker)
         })
 }
 
-/// Returns whether the failure will soon be classified. The plan then changes, and an approval of this one would be
-/// lost.
+/// Returns whether the failure will soon be classified. The plan then changes, and an approval of
+/// this one would be lost.
 fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
-    let unclassified = subject.finding.filter(|finding| finding.kind == FindingKind::LeaderUnreachable);
-    unclassified
-        .is_some_and(|finding| unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT)
+    let unclassified = subject
+        .finding
+        .filter(|finding| finding.kind == FindingKind::LeaderUnreachable);
+    unclassified.is_some_and(|finding| {
+        unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT
+    })
 }
 
 /// Returns whether nodes abstain, and no node calls the broker unreachable.
@@ -461,7 +647,12 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         also_failed: [].into(),
         origin,
         risk: action.risk(),
-        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
+        steps: vec![Step {
+            number: 1,
+            when: StepCondition::Immediately,
+            action,
+            preconditions: Vec::new(),
+        }],
         undo,
         records_at_risk: Vec::new(),
         left_in_isr: Vec::new(),
@@ -475,12 +666,21 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let incident_ref = IncidentRef::Open(id);
     round.records.withdraw_superseded(state, incident_ref, None);
     let memory = round.incidents.entry(id).or_default();
-    let log = memory.inaction.get_or_insert_with(|| InactionLog::new(now, &why));
+    let log = memory
+        .inaction
+        .get_or_insert_with(|| InactionLog::new(now, &why));
     let is_recorded = log.last_wrote(&why);
     let (rounds, duration) = match log.record_round(now, &why, is_recorded) {
         InactionUpdate::New => (1, Duration::ZERO),
         InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),
         InactionUpdate::Nothing => return,
     };
-    round.records.write(incident_ref, Body::InactionRepeated { why, rounds, duration });
+    round.records.write(
+        incident_ref,
+        Body::InactionRepeated {
+            why,
+            rounds,
+            duration,
+        },
+    );
 }

@@ -21,8 +21,8 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (id, incident) in &state.incidents {
-        let still_fails =
-            found.contains(&incident.finding.broker) || has_lost_followers(&incident.finding, round.snapshot);
+        let still_fails = found.contains(&incident.finding.broker)
+            || has_lost_followers(&incident.finding, round.snapshot);
         if !still_fails && !state.has_intent(*id) {
             restore_or_close(round, *id, incident);
         }
@@ -30,11 +30,19 @@ pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId])
 }
 
 fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, incident: &Incident) {
-    let (broker, snapshot, policy) = (incident.finding.broker, round.snapshot, &round.step.options.policy);
-    let Some(record) = round.step.state.brokers.get(&broker) else { return };
+    let (broker, snapshot, policy) = (
+        incident.finding.broker,
+        round.snapshot,
+        &round.step.options.policy,
+    );
+    let Some(record) = round.step.state.brokers.get(&broker) else {
+        return;
+    };
     match record.phase() {
         Some(Phase::Confirmed | Phase::Recovering) => {}
-        Some(Phase::TrialFailed(_)) => return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied)),
+        Some(Phase::TrialFailed(_)) => {
+            return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
+        }
         // `trial.rs` records the next phase.
         Some(Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_)) | None => return,
     }
@@ -48,7 +56,9 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     // Until all its replicas are in sync, the loss of another broker can stop partitions.
     let is_in_sync = is_in_sync(broker, &snapshot.topology);
     // An operator's undo leaves out the partitions whose order is right already.
-    if original.is_empty() || incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot) {
+    if original.is_empty()
+        || incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot)
+    {
         // A broker that keeps pausing is not healthy yet.
         if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
             close_unless_suspected(round, id, broker, resolution);
@@ -59,20 +69,36 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotStableYet));
     }
     match plan_failback(broker, id, &original, snapshot, policy) {
-        // A failover waits for new metadata too. A failback that did not would always get the next turn.
+        // A failover waits for new metadata too. A failback that did not would always get the next
+        // turn.
         Ok(_) if round.predates_last_plan() => {}
         Ok(plan) => match stalling_follower(&plan, round) {
             Some(why) => record_waiting(round, id, Inaction::NoPlan(why)),
-            None => round.decide(IncidentRef::Open(id), &Proposal::guarded(plan, snapshot, policy)),
+            None => round.decide(
+                IncidentRef::Open(id),
+                &Proposal::guarded(plan, snapshot, policy),
+            ),
         },
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
             // Kafka or an operator may have restored the leaders.
-            let mut partitions = original.iter().flat_map(|original| original.partitions.iter());
+            let mut partitions = original
+                .iter()
+                .flat_map(|original| original.partitions.iter());
             let exists = partitions.any(|id| snapshot.topology.partitions.contains_key(&id));
-            let is_failback = incident.restored == Restored::No && exists && is_all_restored(&original, snapshot);
-            close_unless_suspected(round, id, broker, if is_failback { Resolution::FailedBack } else { resolution });
+            let is_failback =
+                incident.restored == Restored::No && exists && is_all_restored(&original, snapshot);
+            close_unless_suspected(
+                round,
+                id,
+                broker,
+                if is_failback {
+                    Resolution::FailedBack
+                } else {
+                    resolution
+                },
+            );
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
@@ -80,13 +106,19 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
 
 /// Returns why a follower would not copy from the new leaders of a plan.
 ///
-/// A new leader gives each follower the whole `replica.lag.time.max.ms` again, so writes would wait for longer than with Kafka
-/// alone. A trial would also blame the wrong broker.
+/// A new leader gives each follower the whole `replica.lag.time.max.ms` again, so writes would wait
+/// for longer than with Kafka alone. A trial would also blame the wrong broker.
 fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
     let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
     let mut members = BTreeSet::new();
     for id in plan.partitions_in_undo() {
-        for member in snapshot.topology.partitions.get(&id).into_iter().flat_map(|partition| &partition.isr) {
+        for member in snapshot
+            .topology
+            .partitions
+            .get(&id)
+            .into_iter()
+            .flat_map(|partition| &partition.isr)
+        {
             if snapshot.throttle_would_stall(*member, &id) {
                 return Some(NoPlan::ThrottleExhausted(*member));
             }
@@ -96,13 +128,20 @@ fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoP
 
     let does_not_copy = |member: &BrokerId| {
         detect_broker(*member, snapshot, policy).is_some_and(|finding| {
-            matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower)
+            matches!(
+                finding.kind,
+                FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
+            )
         })
     };
-    members.into_iter().find(does_not_copy).map(NoPlan::ReplicaDoesNotCopy)
+    members
+        .into_iter()
+        .find(does_not_copy)
+        .map(NoPlan::ReplicaDoesNotCopy)
 }
 
-/// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a proof.
+/// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a
+/// proof.
 fn close_unless_suspected(
     round: &mut DecisionContext<'_, '_>,
     id: IncidentId,
@@ -116,10 +155,15 @@ fn close_unless_suspected(
     }
 }
 
-/// Returns whether partitions lack replicas that they had before the broker's failover. Its outage then lasts, because Tanist
-/// would forget them. After a day without them, people are taken to want that.
+/// Returns whether partitions lack replicas that they had before the broker's failover. Its outage
+/// then lasts, because Tanist would forget them. After a day without them, people are taken to want
+/// that.
 fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
-    let is_recent =
-        healthy_for(broker, round.snapshot).is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
-    is_recent && round.step.state.has_lost_replicas_with(broker, &round.snapshot.topology)
+    let is_recent = healthy_for(broker, round.snapshot)
+        .is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
+    is_recent
+        && round
+            .step
+            .state
+            .has_lost_replicas_with(broker, &round.snapshot.topology)
 }

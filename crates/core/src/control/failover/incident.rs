@@ -17,12 +17,16 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::fro
 /// The same if Kafka refused a step. Usually, a person has to grant a missing permission.
 const BACKOFF_REFUSED: (Duration, Duration) = (BACKOFF.0, Duration::from_secs(60));
 
-/// The same if the result of a failback is unknown. It is not urgent, and the cause should pass before the attempts
-/// are used up.
+/// The same if the result of a failback is unknown. It is not urgent, and the cause should pass
+/// before the attempts are used up.
 const BACKOFF_UNKNOWN: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
 
 /// When a reason for not acting is recorded again, counted from its first record.
-const REPEAT_AFTER: [Duration; 3] = [Duration::from_mins(1), Duration::from_mins(10), Duration::from_hours(1)];
+const REPEAT_AFTER: [Duration; 3] = [
+    Duration::from_mins(1),
+    Duration::from_mins(10),
+    Duration::from_hours(1),
+];
 
 /// How often it is recorded after that.
 const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
@@ -38,7 +42,8 @@ pub(crate) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
 pub(crate) struct IncidentMemory {
     /// Limits how often "did not act" is recorded.
     pub(super) inaction: Option<InactionLog>,
-    /// No plan runs before this time, because the last one changed nothing. With the length of the pause.
+    /// No plan runs before this time, because the last one changed nothing. With the length of the
+    /// pause.
     backoff: Option<(Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
@@ -46,7 +51,8 @@ pub(crate) struct IncidentMemory {
     pub(super) trial_watched_since: Option<Timestamp>,
     /// When it next reads the log ends of that partition. Each answer can cause a decision round.
     pub(super) trial_probe_due_at: Timestamp,
-    /// Reviews by the language model. They are kept until the answer is recorded, even if the incident is closed.
+    /// Reviews by the language model. They are kept until the answer is recorded, even if the
+    /// incident is closed.
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,
     /// Since when a plan waits for its review, and when it last did.
     pub(crate) awaits_review: Option<(Timestamp, Timestamp)>,
@@ -69,10 +75,13 @@ impl IncidentMemory {
 
     /// Sets the pause before the next plan, after a plan has ended.
     pub(crate) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
-        let (min, max) = if matches!(origin, Origin::Failback { .. }) && outcome.status == OutcomeStatus::Unknown {
+        let (min, max) = if matches!(origin, Origin::Failback { .. })
+            && outcome.status == OutcomeStatus::Unknown
+        {
             BACKOFF_UNKNOWN
         } else if !outcome.changed_nothing()
-            && (outcome.status == OutcomeStatus::Done || !matches!(origin, Origin::Change { .. } | Origin::Undo { .. }))
+            && (outcome.status == OutcomeStatus::Done
+                || !matches!(origin, Origin::Change { .. } | Origin::Undo { .. }))
         {
             self.backoff = None;
             return;
@@ -81,19 +90,23 @@ impl IncidentMemory {
         } else {
             BACKOFF
         };
-        let pause = self.backoff.map_or(min, |(_, last)| last.saturating_mul(2).clamp(min, max));
+        let pause = self
+            .backoff
+            .map_or(min, |(_, last)| last.saturating_mul(2).clamp(min, max));
         self.backoff = Some((now.plus(pause), pause));
     }
 
     pub(crate) fn awaits_review(&self) -> bool {
-        self.reviews.values().any(|request| request.review.is_none())
+        self.reviews
+            .values()
+            .any(|request| request.review.is_none())
     }
 }
 
 /// Limits how often "did not act" is recorded.
 ///
-/// A new reason is recorded at once, and then less and less often. Two reasons that alternate every few seconds would
-/// otherwise fill the audit log.
+/// A new reason is recorded at once, and then less and less often. Two reasons that alternate every
+/// few seconds would otherwise fill the audit log.
 #[derive(Debug, Clone)]
 pub(super) struct InactionLog {
     /// The reason in the latest decision round, and since when it has not changed.
@@ -135,16 +148,26 @@ impl InactionLog {
         }
     }
 
-    /// Counts a round without action. `is_recorded` tells whether the newest record of the incident has the same
-    /// reason.
-    pub(super) fn record_round(&mut self, now: Timestamp, why: &Inaction, is_recorded: bool) -> InactionUpdate {
+    /// Counts a round without action. `is_recorded` tells whether the newest record of the incident
+    /// has the same reason.
+    pub(super) fn record_round(
+        &mut self,
+        now: Timestamp,
+        why: &Inaction,
+        is_recorded: bool,
+    ) -> InactionUpdate {
         if !self.reason.same_kind(why) {
             (self.reason, self.reason_since) = (why.clone(), now);
         }
-        (self.rounds_unwritten, self.last_round_at) = (self.rounds_unwritten.saturating_add(1), now);
-        let was_written = self.written_reasons.iter().any(|written| written.same_kind(why));
+        (self.rounds_unwritten, self.last_round_at) =
+            (self.rounds_unwritten.saturating_add(1), now);
+        let was_written = self
+            .written_reasons
+            .iter()
+            .any(|written| written.same_kind(why));
         if !is_recorded && (!was_written || PERSISTENT_AFTER <= now.since(self.reason_since)) {
-            self.written_reasons.retain(|written| !written.same_kind(why));
+            self.written_reasons
+                .retain(|written| !written.same_kind(why));
             self.written_reasons.push(why.clone());
             (self.rounds_unwritten, self.written_at, self.changed_at) = (0, now, now);
             return InactionUpdate::New;
@@ -152,26 +175,40 @@ impl InactionLog {
         if now < self.repeat_at() {
             return InactionUpdate::Nothing;
         }
-        let update = InactionUpdate::Ongoing { rounds: self.rounds_unwritten, lasted: now.since(self.written_at) };
+        let update = InactionUpdate::Ongoing {
+            rounds: self.rounds_unwritten,
+            lasted: now.since(self.written_at),
+        };
         (self.rounds_unwritten, self.written_at) = (0, now);
         update
     }
 
     fn repeat_at(&self) -> Timestamp {
         let written_after = self.written_at.since(self.changed_at);
-        let next = REPEAT_AFTER.into_iter().find(|after| written_after < *after);
-        next.map_or_else(|| self.written_at.plus(REPEAT_INTERVAL), |after| self.changed_at.plus(after))
+        let next = REPEAT_AFTER
+            .into_iter()
+            .find(|after| written_after < *after);
+        next.map_or_else(
+            || self.written_at.plus(REPEAT_INTERVAL),
+            |after| self.changed_at.plus(after),
+        )
     }
 
     /// Returns whether this reason was recorded last.
     pub(super) fn last_wrote(&self, why: &Inaction) -> bool {
-        self.written_reasons.last().is_some_and(|written| written.same_kind(why))
+        self.written_reasons
+            .last()
+            .is_some_and(|written| written.same_kind(why))
     }
 
     /// Returns the record for the rounds since the last one, when the incident is closed.
     pub(super) fn last_record(self) -> Option<Body> {
         let duration = self.last_round_at.since(self.written_at);
-        let record = Body::InactionRepeated { why: self.reason, rounds: self.rounds_unwritten, duration };
+        let record = Body::InactionRepeated {
+            why: self.reason,
+            rounds: self.rounds_unwritten,
+            duration,
+        };
         (1 < self.rounds_unwritten && UNWRITTEN_MIN <= duration).then_some(record)
     }
 }
@@ -189,14 +226,17 @@ mod tests {
         Timestamp(0).plus(Duration::from_millis(ms))
     }
 
-    /// Runs a decision round every 250 ms. Returns the second of each record, and whether its reason is new.
+    /// Runs a decision round every 250 ms. Returns the second of each record, and whether its
+    /// reason is new.
     fn records(reason: impl Fn(u64) -> Inaction, seconds: u64) -> Vec<(u64, bool)> {
         let mut log = InactionLog::new(after(0), &reason(0));
         let mut recorded: Option<Inaction> = None;
         let mut records = Vec::new();
         for ms in (0..seconds * 1000).step_by(250) {
             let why = reason(ms);
-            let is_recorded = recorded.as_ref().is_some_and(|recorded| recorded.same_kind(&why));
+            let is_recorded = recorded
+                .as_ref()
+                .is_some_and(|recorded| recorded.same_kind(&why));
             let update = log.record_round(after(ms), &why, is_recorded);
             if update == InactionUpdate::New {
                 recorded = Some(why);
@@ -211,27 +251,54 @@ mod tests {
     #[test]
     fn lasting_reason_is_recorded_less_and_less_often() {
         let day = 24 * 3600;
-        let expected = [(0, true), (60, false), (600, false), (3600, false), (3600 + day, false)];
+        let expected = [
+            (0, true),
+            (60, false),
+            (600, false),
+            (3600, false),
+            (3600 + day, false),
+        ];
         assert_eq!(records(|_| ONE, day + 7200), expected);
     }
 
     #[test]
     fn alternating_reasons_are_recorded_once_each() {
-        let alternating = |ms: u64| if (ms / 2000).is_multiple_of(2) { ONE } else { OTHER };
-        assert_eq!(records(alternating, 700), [(0, true), (2, true), (62, false), (602, false)]);
+        let alternating = |ms: u64| {
+            if (ms / 2000).is_multiple_of(2) {
+                ONE
+            } else {
+                OTHER
+            }
+        };
+        assert_eq!(
+            records(alternating, 700),
+            [(0, true), (2, true), (62, false), (602, false)]
+        );
     }
 
     #[test]
     fn reason_that_returns_and_lasts_is_recorded_again() {
-        let reason = |ms: u64| if (5000..8000).contains(&ms) { OTHER } else { ONE };
+        let reason = |ms: u64| {
+            if (5000..8000).contains(&ms) {
+                OTHER
+            } else {
+                ONE
+            }
+        };
         assert_eq!(records(reason, 30), [(0, true), (5, true), (18, true)]);
     }
 
     #[test]
     fn reason_recorded_by_another_leader_is_not_repeated() {
         let mut log = InactionLog::new(after(0), &ONE);
-        assert_eq!(log.record_round(after(0), &ONE, true), InactionUpdate::Nothing);
-        assert_eq!(log.record_round(after(250), &OTHER, false), InactionUpdate::New);
+        assert_eq!(
+            log.record_round(after(0), &ONE, true),
+            InactionUpdate::Nothing
+        );
+        assert_eq!(
+            log.record_round(after(250), &OTHER, false),
+            InactionUpdate::New
+        );
         assert_eq!(log.last_record(), None);
     }
 }

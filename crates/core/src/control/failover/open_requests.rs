@@ -1,9 +1,10 @@
 //! Watches the requests of fast failovers that can still cost replicas.
 //!
-//! The cancel behind such a request is usually enough. But a broker can die between the two, a new leader has lost the
-//! connection, and Kafka refuses to cancel while the ISR is empty. So until no broker can hold the request any more,
-//! the leader reads Kafka's reassignments and cancels each removal of the failed broker (decision 5). Meanwhile, the
-//! guard holds back other changes of these partitions.
+//! The cancel behind such a request is usually enough. But a broker can die between the two, a new
+//! leader has lost the connection, and Kafka refuses to cancel while the ISR is empty. So until no
+//! broker can hold the request any more, the leader reads Kafka's reassignments and cancels each
+//! removal of the failed broker (decision 5). Meanwhile, the guard holds back other changes of
+//! these partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,8 +24,8 @@ use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
 
-/// A broker that reaches the controller for this long holds no older request. It tries to forward one for 60 s. A new
-/// connection to the controller can add 30 s, and TCP some more.
+/// A broker that reaches the controller for this long holds no older request. It tries to forward
+/// one for 60 s. A new connection to the controller can add 30 s, and TCP some more.
 const HELD_FOR_MAX: Duration = Duration::from_mins(2);
 
 /// How often the reassignments are read. Kafka can end a removal two seconds after it has begun.
@@ -33,7 +34,8 @@ const LIST_INTERVAL: Duration = Duration::from_millis(500);
 /// By then, the brokers' metadata shows whether the request has removed a replica.
 const VISIBLE_AFTER: Duration = Duration::from_secs(1);
 
-/// What this leader has seen of the open requests. The next leader begins again, which only takes longer.
+/// What this leader has seen of the open requests. The next leader begins again, which only takes
+/// longer.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
     watches: BTreeMap<(IncidentId, OpenRequest), Watch>,
@@ -46,7 +48,8 @@ pub(crate) struct OpenRequests {
 #[derive(Debug)]
 struct Watch {
     since: Timestamp,
-    /// The brokers that may still hold the request, and since when each has reached the controller or been dead.
+    /// The brokers that may still hold the request, and since when each has reached the controller
+    /// or been dead.
     held_by: BTreeMap<BrokerId, Option<Timestamp>>,
     ended: Option<(Timestamp, RequestEnd)>,
 }
@@ -56,7 +59,8 @@ impl OpenRequests {
         self.answered.push(request);
     }
 
-    /// Cancels the removals that open requests have started, and records the end of those that can do nothing more.
+    /// Cancels the removals that open requests have started, and records the end of those that can
+    /// do nothing more.
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
         let (now, state) = (round.step.now.at, round.step.state);
         let is_open = |id: &IncidentId, request: &OpenRequest| {
@@ -67,16 +71,35 @@ impl OpenRequests {
         };
         self.watches.retain(|(id, request), _| is_open(id, request));
         for (broker, record) in &state.brokers {
-            let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else { continue };
+            let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else {
+                continue;
+            };
             for request in &record.open_requests {
-                let watch = self.watches.entry((*id, request.clone())).or_insert_with(|| Watch::new(request, now));
-                let answer = self.answered.iter().position(|answered| answered == request);
-                watch.update(round, answer.map(|position| self.answered.remove(position)).is_some());
+                let watch = self
+                    .watches
+                    .entry((*id, request.clone()))
+                    .or_insert_with(|| Watch::new(request, now));
+                let answer = self
+                    .answered
+                    .iter()
+                    .position(|answered| answered == request);
+                watch.update(
+                    round,
+                    answer
+                        .map(|position| self.answered.remove(position))
+                        .is_some(),
+                );
                 let removals = removals(*broker, request, round);
                 if !removals.is_empty() {
                     cancel(*id, &removals, round);
                 } else if let Some(why) = watch.visible_end(round) {
-                    round.records.write(IncidentRef::Open(*id), Body::RequestEnded { request: request.clone(), why });
+                    round.records.write(
+                        IncidentRef::Open(*id),
+                        Body::RequestEnded {
+                            request: request.clone(),
+                            why,
+                        },
+                    );
                 }
             }
         }
@@ -87,30 +110,53 @@ impl OpenRequests {
             self.list_due_at = now.plus(LIST_INTERVAL);
             let brokers = round.snapshot.topology.brokers.keys().copied();
             let policy = &round.step.options.policy;
-            let mut excluded: BTreeSet<BrokerId> =
-                brokers.filter(|broker| !reaches_controller(*broker, round.snapshot, policy)).collect();
+            let mut excluded: BTreeSet<BrokerId> = brokers
+                .filter(|broker| !reaches_controller(*broker, round.snapshot, policy))
+                .collect();
             if excluded.len() == round.snapshot.topology.brokers.len() {
                 excluded.clear();
             }
-            // More requests would use up the brokers' rate limits, and the regular probes would starve.
+            // More requests would use up the brokers' rate limits, and the regular probes would
+            // starve.
             self.lists = self.lists.wrapping_add(1);
-            round.step.effects.push(Effect::Probe(ProbeRequest::Reassignments { excluded, turn: self.lists }));
+            round
+                .step
+                .effects
+                .push(Effect::Probe(ProbeRequest::Reassignments {
+                    excluded,
+                    turn: self.lists,
+                }));
         }
     }
 }
 
 impl Watch {
     fn new(request: &OpenRequest, now: Timestamp) -> Self {
-        let held_by = request.held_by.iter().map(|broker| (*broker, None)).collect();
-        Self { since: now, held_by, ended: request.held_by.is_empty().then_some((now, RequestEnd::Answered)) }
+        let held_by = request
+            .held_by
+            .iter()
+            .map(|broker| (*broker, None))
+            .collect();
+        Self {
+            since: now,
+            held_by,
+            ended: request
+                .held_by
+                .is_empty()
+                .then_some((now, RequestEnd::Answered)),
+        }
     }
 
     fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
-        let (now, snapshot, policy) = (round.step.now.at, round.snapshot, &round.step.options.policy);
+        let (now, snapshot, policy) = (
+            round.step.now.at,
+            round.snapshot,
+            &round.step.options.policy,
+        );
         self.held_by.retain(|broker, since| {
             // A firewall can make a live broker look dead, so that counts only after the same time.
-            let holds_none_for_long =
-                reaches_controller(*broker, snapshot, policy) || seems_dead(*broker, snapshot, policy);
+            let holds_none_for_long = reaches_controller(*broker, snapshot, policy)
+                || seems_dead(*broker, snapshot, policy);
             *since = holds_none_for_long.then(|| since.unwrap_or(now));
             since.is_none_or(|since| now.since(since) < HELD_FOR_MAX)
         });
@@ -119,45 +165,77 @@ impl Watch {
         } else if self.held_by.is_empty() {
             Some(RequestEnd::NoLongerHeld)
         } else {
-            // A frozen broker can pass the request on at any later time, so no limit is safe. But without a limit, a
-            // broker that never returns would block failbacks and reassignments of these partitions for good. So the
-            // watch ends (decision 5). After that, only the cancel behind the request protects the replicas.
+            // A frozen broker can pass the request on at any later time, so no limit is safe. But
+            // without a limit, a broker that never returns would block failbacks and reassignments
+            // of these partitions for good. So the watch ends (decision 5). After that, only the
+            // cancel behind the request protects the replicas.
             (OPEN_REQUEST_MAX <= now.since(self.since)).then_some(RequestEnd::GivenUp)
         };
         self.ended = self.ended.or(end.map(|why| (now, why)));
     }
 
-    /// Returns why the request has ended, once the reassignments and the metadata are newer than that.
+    /// Returns why the request has ended, once the reassignments and the metadata are newer than
+    /// that.
     ///
-    /// Kafka may have run the request at the last moment, and older readings do not show a removal that it started. If
-    /// the leader recorded the end on such readings, it would stop watching, and Kafka would delete the replica.
+    /// Kafka may have run the request at the last moment, and older readings do not show a removal
+    /// that it started. If the leader recorded the end on such readings, it would stop watching,
+    /// and Kafka would delete the replica.
     fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
         let ((ended_at, why), readings) = (self.ended?, round.step.observations.tracker.readings());
-        let (listed_at, read_at) = (readings.reassigning.as_ref()?.0, readings.topology.as_ref()?.confirmed_at);
+        let (listed_at, read_at) = (
+            readings.reassigning.as_ref()?.0,
+            readings.topology.as_ref()?.confirmed_at,
+        );
         (ended_at.plus(VISIBLE_AFTER) <= listed_at.min(read_at)).then_some(why)
     }
 }
 
 /// Returns the partitions of a request from which Kafka is removing the failed broker.
-fn removals(failed: BrokerId, request: &OpenRequest, round: &DecisionContext<'_, '_>) -> Vec<PartitionId> {
-    let ongoing = round.step.observations.tracker.readings().reassigning.iter().flat_map(|(_, ongoing)| ongoing);
-    let removals = ongoing.filter(|(_, ongoing)| ongoing.only_removes() && ongoing.removing.contains(&failed));
-    removals.map(|(id, _)| *id).filter(|id| request.partitions.contains(id)).collect()
+fn removals(
+    failed: BrokerId,
+    request: &OpenRequest,
+    round: &DecisionContext<'_, '_>,
+) -> Vec<PartitionId> {
+    let ongoing = round
+        .step
+        .observations
+        .tracker
+        .readings()
+        .reassigning
+        .iter()
+        .flat_map(|(_, ongoing)| ongoing);
+    let removals =
+        ongoing.filter(|(_, ongoing)| ongoing.only_removes() && ongoing.removing.contains(&failed));
+    removals
+        .map(|(id, _)| *id)
+        .filter(|id| request.partitions.contains(id))
+        .collect()
 }
 
-/// Proposes a plan that cancels these removals, except where the ISR is empty and Kafka would refuse.
+/// Proposes a plan that cancels these removals, except where the ISR is empty and Kafka would
+/// refuse.
 ///
-/// Like every plan, it needs the guard and a commit (invariants 2 and 3), and waits for a running plan (invariant 9).
-/// Kafka may finish the removal first. The partition then has one copy less, but loses no acknowledged record, and
-/// `lost_replicas.rs` requests the replica again once its broker is healthy.
+/// Like every plan, it needs the guard and a commit (invariants 2 and 3), and waits for a running
+/// plan (invariant 9). Kafka may finish the removal first. The partition then has one copy less,
+/// but loses no acknowledged record, and `lost_replicas.rs` requests the replica again once its
+/// broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
-    let has_isr = |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|known| !known.isr.is_empty());
+    let has_isr = |id: &PartitionId| {
+        snapshot
+            .topology
+            .partitions
+            .get(id)
+            .is_some_and(|known| !known.isr.is_empty())
+    };
     let partitions: PartitionSet = removals.iter().copied().filter(has_isr).collect();
     if partitions.is_empty() || round.predates_last_plan() {
         return;
     }
-    let origin = Origin::Undo { incident, by: Actor::Tanist };
+    let origin = Origin::Undo {
+        incident,
+        by: Actor::Tanist,
+    };
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
     // The incident has reasons of its own for waiting, and these matter more.

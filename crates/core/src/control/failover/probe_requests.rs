@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use crate::control::context::StepContext;
 use crate::control::event::{Effect, PeerMessage};
-use crate::decide::detect::{awaiting_topology, conflicting_brokers, is_unreachable, unreachable_for};
+use crate::decide::detect::{
+    awaiting_topology, conflicting_brokers, is_unreachable, unreachable_for,
+};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
 
-/// How often all nodes ping a broker about which they disagree. The regular pings come four times as often.
+/// How often all nodes ping a broker about which they disagree. The regular pings come four times
+/// as often.
 const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the leader waits for requested metadata before it asks other brokers. Except in the largest clusters, a
-/// healthy broker has answered by then.
+/// How long the leader waits for requested metadata before it asks other brokers. Except in the
+/// largest clusters, a healthy broker has answered by then.
 const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The extra probes that the leader requested last.
@@ -44,30 +47,42 @@ impl ProbeRequests {
     fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
         let (now, options) = (context.now.at, context.options);
         let brokers = conflicting_brokers(snapshot, &options.policy);
-        self.conflict_probed_at
-            .retain(|broker, at| brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL);
+        self.conflict_probed_at.retain(|broker, at| {
+            brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL
+        });
         for broker in brokers {
             if self.conflict_probed_at.contains_key(&broker) {
                 continue;
             }
             self.conflict_probed_at.insert(broker, now);
-            context.effects.push(Effect::Probe(ProbeRequest::Ping(broker)));
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::Ping(broker)));
             for to in options.voters.iter().filter(|node| **node != options.me) {
-                context.effects.push(Effect::Send { to: *to, message: PeerMessage::Ping(broker) });
+                context.effects.push(Effect::Send {
+                    to: *to,
+                    message: PeerMessage::Ping(broker),
+                });
             }
         }
     }
 
     /// Requests the metadata that shows whether a broker has crashed or was shut down.
     ///
-    /// A node requests it by itself when a broker refuses its connection. The leader requests it if the other nodes saw
-    /// the failure first, or if the answer was lost. Each request goes to other brokers than the last one.
+    /// A node requests it by itself when a broker refuses its connection. The leader requests it if
+    /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
+    /// brokers than the last one.
     fn request_topology(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
         let (now, policy) = (context.now.at, &context.options.policy);
         let awaited = awaiting_topology(snapshot, policy);
-        let own_report = snapshot.reports.get(&context.options.me).map(|received| &received.report.brokers);
+        let own_report = snapshot
+            .reports
+            .get(&context.options.me)
+            .map(|received| &received.report.brokers);
         let unreachable_for_me = |broker: &BrokerId| {
-            own_report.and_then(|brokers| brokers.get(broker)).filter(|broker| broker.reachability.is_unreachable())
+            own_report
+                .and_then(|brokers| brokers.get(broker))
+                .filter(|broker| broker.reachability.is_unreachable())
         };
         let requested_by_me = |broker: &BrokerId| {
             // Metadata from before the failure does not help.
@@ -76,23 +91,36 @@ impl ProbeRequests {
                     && observation.unchanged_for <= unreachable_for(*broker, snapshot, policy)
             })
         };
-        self.topology_requested_at.retain(|broker, _| awaited.contains(broker));
+        self.topology_requested_at
+            .retain(|broker, _| awaited.contains(broker));
         let is_recent = |at: &Timestamp| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL;
-        if awaited
-            .iter()
-            .all(|broker| requested_by_me(broker) || self.topology_requested_at.get(broker).is_some_and(is_recent))
-        {
+        if awaited.iter().all(|broker| {
+            requested_by_me(broker)
+                || self
+                    .topology_requested_at
+                    .get(broker)
+                    .is_some_and(is_recent)
+        }) {
             return;
         }
         self.topology_retries = if self.topology_requested_at.is_empty() {
             // The request that this node sent when it saw the failure was the first.
-            usize::from(awaited.iter().any(|broker| unreachable_for_me(broker).is_some()))
+            usize::from(
+                awaited
+                    .iter()
+                    .any(|broker| unreachable_for_me(broker).is_some()),
+            )
         } else {
             self.topology_retries.saturating_add(1)
         };
         let brokers = snapshot.topology.brokers.keys().copied();
-        let excluded: BTreeSet<BrokerId> = brokers.filter(|broker| is_unreachable(*broker, snapshot, policy)).collect();
+        let excluded: BTreeSet<BrokerId> = brokers
+            .filter(|broker| is_unreachable(*broker, snapshot, policy))
+            .collect();
         self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
-        context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: self.topology_retries }));
+        context.effects.push(Effect::Probe(ProbeRequest::Topology {
+            excluded,
+            attempt: self.topology_retries,
+        }));
     }
 }

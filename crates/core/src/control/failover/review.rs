@@ -1,5 +1,5 @@
-//! Asks the language model for reviews. A failover never waits for its review. Plans that can wait do so for some
-//! seconds, and a doubt leaves them to a person.
+//! Asks the language model for reviews. A failover never waits for its review. Plans that can wait
+//! do so for some seconds, and a doubt leaves them to a person.
 
 use std::time::Duration;
 
@@ -7,16 +7,20 @@ use super::incident::{IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
 use crate::decide::review::{
-    build_brief, build_change_brief, change_checked_as, change_rule_check, plan_checked_as, plan_rule_check,
+    build_brief, build_change_brief, change_checked_as, change_rule_check, plan_checked_as,
+    plan_rule_check,
 };
 use tanist_model::change::Change;
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::review::{HoldReason, NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
+use tanist_model::review::{
+    HoldReason, NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome,
+};
 use tanist_model::snapshot::Snapshot;
 
-/// How many questions are remembered. In observe mode, a long incident leads to a new one every ten seconds.
+/// How many questions are remembered. In observe mode, a long incident leads to a new one every ten
+/// seconds.
 const REVIEWS_MAX: usize = 64;
 
 /// A plan that waits is checked several times a second.
@@ -43,15 +47,27 @@ pub(crate) fn request_review_once(
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) {
-    let Some(incident) = subject.incident else { return };
+    let Some(incident) = subject.incident else {
+        return;
+    };
     if context.options.llm_review == LlmReview::Off || request_for(incidents, subject).is_some() {
         return;
     }
-    let PlanContext { finding, plan, snapshot, .. } = subject;
+    let PlanContext {
+        finding,
+        plan,
+        snapshot,
+        ..
+    } = subject;
     let brief = match subject.change {
         Some(change) => change_brief(context, change),
         None => ReviewBrief {
-            rule_check: plan_rule_check(plan, &snapshot.topology, &context.options.policy, context.now.wall_ms),
+            rule_check: plan_rule_check(
+                plan,
+                &snapshot.topology,
+                &context.options.policy,
+                context.now.wall_ms,
+            ),
             ..build_brief(finding, plan, snapshot)
         },
     };
@@ -61,24 +77,45 @@ pub(crate) fn request_review_once(
     }
     let reviews = &mut incidents.entry(incident).or_default().reviews;
     if REVIEWS_MAX <= reviews.len()
-        && let Some(oldest) =
-            reviews.iter().min_by_key(|(plan, request)| (request.requested_at, **plan)).map(|(plan, _)| *plan)
+        && let Some(oldest) = reviews
+            .iter()
+            .min_by_key(|(plan, request)| (request.requested_at, **plan))
+            .map(|(plan, _)| *plan)
     {
         reviews.remove(&oldest);
     }
-    reviews.insert(subject.digest, ReviewRequest { requested_at: context.now.at, review: None });
-    context.effects.push(Effect::RequestReview { incident, plan: subject.digest, brief: Box::new(brief) });
+    reviews.insert(
+        subject.digest,
+        ReviewRequest {
+            requested_at: context.now.at,
+            review: None,
+        },
+    );
+    context.effects.push(Effect::RequestReview {
+        incident,
+        plan: subject.digest,
+        brief: Box::new(brief),
+    });
 }
 
 /// Returns what the language model is asked about a change.
 pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> ReviewBrief {
     let (policy, wall_ms) = (&context.options.policy, context.now.wall_ms);
-    let rule_check = context.topology().and_then(|topology| change_rule_check(change, topology, policy, wall_ms));
-    ReviewBrief { rule_check, ..build_change_brief(&change.plan) }
+    let rule_check = context
+        .topology()
+        .and_then(|topology| change_rule_check(change, topology, policy, wall_ms));
+    ReviewBrief {
+        rule_check,
+        ..build_change_brief(&change.plan)
+    }
 }
 
 /// Returns what follows if the model gives no answer about a plan.
-fn without_answer(context: &StepContext<'_>, subject: PlanContext<'_>, why: NoReview) -> ReviewOutcome {
+fn without_answer(
+    context: &StepContext<'_>,
+    subject: PlanContext<'_>,
+    why: NoReview,
+) -> ReviewOutcome {
     let policy = &context.options.policy;
     let checked_as = match subject.change {
         Some(change) => change_checked_as(change, policy),
@@ -87,8 +124,14 @@ fn without_answer(context: &StepContext<'_>, subject: PlanContext<'_>, why: NoRe
     ReviewOutcome::without_answer(checked_as, why)
 }
 
-fn request_for<'a>(incidents: &'a IncidentMemories, subject: PlanContext<'_>) -> Option<&'a ReviewRequest> {
-    incidents.get(&subject.incident?)?.reviews.get(&subject.digest)
+fn request_for<'a>(
+    incidents: &'a IncidentMemories,
+    subject: PlanContext<'_>,
+) -> Option<&'a ReviewRequest> {
+    incidents
+        .get(&subject.incident?)?
+        .reviews
+        .get(&subject.digest)
 }
 
 /// Returns what the review says about a plan, if it has arrived.
@@ -101,35 +144,52 @@ pub(crate) fn review_outcome(
         return without_answer(context, subject, NoReview::Off);
     }
     let review = request_for(incidents, subject).and_then(|request| request.review.as_ref());
-    review.map_or(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview), Review::outcome)
+    review.map_or(
+        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
+        Review::outcome,
+    )
 }
 
-/// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None` while it waits, and then
-/// what follows. A doubt about an earlier plan of the incident counts, too: after a doubtful failover, a person decides
-/// about the failback.
+/// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None`
+/// while it waits, and then what follows. A doubt about an earlier plan of the incident counts,
+/// too: after a doubtful failover, a person decides about the failback.
 pub(crate) fn awaited_outcome(
     context: &mut StepContext<'_>,
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<ReviewOutcome> {
-    let (LlmReview::On { timeout }, Some(incident)) = (context.options.llm_review, subject.incident) else {
+    let (LlmReview::On { timeout }, Some(incident)) =
+        (context.options.llm_review, subject.incident)
+    else {
         return Some(review_outcome(context, incidents, subject));
     };
     request_review_once(context, incidents, subject);
     let (now, state) = (context.now.at, context.state);
     let own = request_for(incidents, subject).and_then(|request| request.review.as_ref());
-    let reviews = subject.change.and_then(|change| change.review.as_deref()).into_iter().chain(own);
-    let is_doubted = state.incidents.get(&incident).is_some_and(|incident| incident.doubted);
+    let reviews = subject
+        .change
+        .and_then(|change| change.review.as_deref())
+        .into_iter()
+        .chain(own);
+    let is_doubted = state
+        .incidents
+        .get(&incident)
+        .is_some_and(|incident| incident.doubted);
     let doubt = reviews.map(Review::outcome).find(|outcome| outcome.holds());
     if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
         return Some(doubt);
     }
     let memory = incidents.entry(incident).or_default();
     // If the plan was not possible for a while, it waits again.
-    let since =
-        memory.awaits_review.filter(|(_, last)| now.since(*last) < WAIT_GAP_MAX).map_or(now, |(since, _)| since);
+    let since = memory
+        .awaits_review
+        .filter(|(_, last)| now.since(*last) < WAIT_GAP_MAX)
+        .map_or(now, |(since, _)| since);
     memory.awaits_review = Some((since, now));
-    let waits = memory.reviews.get(&subject.digest).is_some_and(|request| request.review.is_none());
+    let waits = memory
+        .reviews
+        .get(&subject.digest)
+        .is_some_and(|request| request.review.is_none());
     match waits {
         true if now.since(since) < timeout => None,
         true => Some(without_answer(context, subject, NoReview::Deadline)),

@@ -1,7 +1,8 @@
-//! Judges whether a broker that has failed can lead again, and takes the partition of a failed trial back.
+//! Judges whether a broker that has failed can lead again, and takes the partition of a failed
+//! trial back.
 //!
-//! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes on if that plan gives way to
-//! a failover, or if another node becomes Tanist's leader.
+//! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes
+//! on if that plan gives way to a failover, or if another node becomes Tanist's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,13 @@ use tanist_model::record::Body;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Partition;
 
-/// Records what the evidence changes about each broker with an outage. `failing` are the brokers with a finding.
+/// Records what the evidence changes about each broker with an outage. `failing` are the brokers
+/// with a finding.
 pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
     for (broker, record) in &round.step.state.brokers {
-        let Some(outage) = &record.outage else { continue };
+        let Some(outage) = &record.outage else {
+            continue;
+        };
         if !matches!(outage.phase, Phase::OnTrial(_))
             && let Some(memory) = round.incidents.get_mut(&outage.incident)
         {
@@ -33,9 +37,13 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
         }
 
         if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
-            round
-                .records
-                .write(IncidentRef::Open(outage.incident), Body::BrokerChanged { broker: *broker, transition });
+            round.records.write(
+                IncidentRef::Open(outage.incident),
+                Body::BrokerChanged {
+                    broker: *broker,
+                    transition,
+                },
+            );
         } else if let Some(trial) = record.failed_trial().filter(|trial| !trial.is_taken_back) {
             take_back(round, *broker, outage.incident, trial);
         }
@@ -57,19 +65,25 @@ fn next_transition(
     }
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
         let incident = round.step.state.incidents.get(&outage.incident)?;
-        return (!has_lost_followers(&incident.finding, round.snapshot)).then_some(Transition::Recovered);
+        return (!has_lost_followers(&incident.finding, round.snapshot))
+            .then_some(Transition::Recovered);
     }
 
-    // A suspected broker can lead without a trial, for example if its failover never ran. That can clear it too.
-    let suspected_for = round.snapshot.taken_at.since(*record.suspicions.values().max()?);
+    // A suspected broker can lead without a trial, for example if its failover never ran. That can
+    // clear it too.
+    let suspected_for = round
+        .snapshot
+        .taken_at
+        .since(*record.suspicions.values().max()?);
     let since = round.step.now.at.minus(suspected_for);
-    is_copied_from(round, broker, since, failing).then_some(Transition::Cleared(Proof::FollowersCopied))
+    is_copied_from(round, broker, since, failing)
+        .then_some(Transition::Cleared(Proof::FollowersCopied))
 }
 
 /// Returns the result of a trial, or `None` while it goes on.
 ///
-/// A failure of the broker stalls producers too: their new requests wait behind an old one for up to 30 s. So for a suspected
-/// broker, a log that stops growing is no reason to pass.
+/// A failure of the broker stalls producers too: their new requests wait behind an old one for up
+/// to 30 s. So for a suspected broker, a log that stops growing is no reason to pass.
 fn judge_trial(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
@@ -78,7 +92,12 @@ fn judge_trial(
     failing: &[BrokerId],
 ) -> Option<Transition> {
     let id = trial.partition;
-    let Some(partition) = round.snapshot.topology.partitions.get(&id).filter(|known| known.leader == Some(broker))
+    let Some(partition) = round
+        .snapshot
+        .topology
+        .partitions
+        .get(&id)
+        .filter(|known| known.leader == Some(broker))
     else {
         let may_still_lead = round.step.state.has_intent(incident) || round.predates_last_plan();
         return (!may_still_lead).then_some(Transition::TrialAbandoned);
@@ -89,25 +108,41 @@ fn judge_trial(
     let since = *memory.trial_watched_since.get_or_insert(now);
     let readings = round.step.observations.tracker.readings();
     let followers = working_followers(partition, failing);
-    let has_copied = |follower: &BrokerId| readings.copied_by(*follower, since).any(|(copied, _)| copied == id);
+    let has_copied = |follower: &BrokerId| {
+        readings
+            .copied_by(*follower, since)
+            .any(|(copied, _)| copied == id)
+    };
     if !followers.is_empty() && followers.iter().all(has_copied) {
         return Some(Transition::Cleared(Proof::FollowersCopied));
     }
 
-    let still_for = readings.log_ends.get(&broker).and_then(|own| own.still_for(&id));
+    let still_for = readings
+        .log_ends
+        .get(&broker)
+        .and_then(|own| own.still_for(&id));
     let is_idle = !trial.needs_copy && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
         if now >= memory.trial_probe_due_at {
             memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
             let excluded = failing.iter().copied().collect();
-            round.step.effects.push(Effect::Probe(ProbeRequest::Offsets { excluded, partitions: [id].into() }));
+            round
+                .step
+                .effects
+                .push(Effect::Probe(ProbeRequest::Offsets {
+                    excluded,
+                    partitions: [id].into(),
+                }));
         }
         return None;
     }
 
     let log_end = |replica: BrokerId| Some(readings.log_ends.get(&replica)?.get(&id)?.0.offset);
     let stays_behind = followers.iter().any(|follower| {
-        !has_copied(follower) && log_end(*follower).zip(log_end(broker)).is_some_and(|(own, leaders)| own < leaders)
+        !has_copied(follower)
+            && log_end(*follower)
+                .zip(log_end(broker))
+                .is_some_and(|(own, leaders)| own < leaders)
     });
     Some(if trial.needs_copy || stays_behind {
         Transition::TrialFailed
@@ -126,17 +161,30 @@ fn working_followers(partition: &Partition, failing: &[BrokerId]) -> Vec<BrokerI
         .collect()
 }
 
-/// Returns whether all working followers of one of its partitions have copied from a leader since this time.
-fn is_copied_from(round: &DecisionContext<'_, '_>, leader: BrokerId, since: Timestamp, failing: &[BrokerId]) -> bool {
+/// Returns whether all working followers of one of its partitions have copied from a leader since
+/// this time.
+fn is_copied_from(
+    round: &DecisionContext<'_, '_>,
+    leader: BrokerId,
+    since: Timestamp,
+    failing: &[BrokerId],
+) -> bool {
     let snapshot = round.snapshot;
-    if snapshot.loads.get(&leader).is_none_or(|load| load.partitions_led == 0) {
+    if snapshot
+        .loads
+        .get(&leader)
+        .is_none_or(|load| load.partitions_led == 0)
+    {
         return false;
     }
 
     let readings = round.step.observations.tracker.readings();
     let mut copied_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
     for follower in snapshot.topology.brokers.keys() {
-        for (id, _) in readings.copied_by(*follower, since).filter(|(_, source)| *source == leader) {
+        for (id, _) in readings
+            .copied_by(*follower, since)
+            .filter(|(_, source)| *source == leader)
+        {
             copied_by.entry(id).or_default().insert(*follower);
         }
     }
@@ -144,36 +192,64 @@ fn is_copied_from(round: &DecisionContext<'_, '_>, leader: BrokerId, since: Time
     copied_by.iter().any(|(id, copying)| {
         let partition = snapshot.topology.partitions.get(id);
         partition.is_some_and(|partition| {
-            working_followers(partition, failing).iter().all(|follower| copying.contains(follower))
+            working_followers(partition, failing)
+                .iter()
+                .all(|follower| copying.contains(follower))
         })
     })
 }
 
-/// Gives the partition of a failed trial to the broker that led it before, or to another one if that has failed since.
-fn take_back(round: &mut DecisionContext<'_, '_>, broker: BrokerId, incident: IncidentId, trial: &Trial) {
+/// Gives the partition of a failed trial to the broker that led it before, or to another one if
+/// that has failed since.
+fn take_back(
+    round: &mut DecisionContext<'_, '_>,
+    broker: BrokerId,
+    incident: IncidentId,
+    trial: &Trial,
+) {
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
-    let Some(partition) = snapshot.topology.partitions.get(&trial.partition) else { return };
-    if partition.leader != Some(broker) || round.step.state.has_intent(incident) || round.predates_last_plan() {
+    let Some(partition) = snapshot.topology.partitions.get(&trial.partition) else {
+        return;
+    };
+    if partition.leader != Some(broker)
+        || round.step.state.has_intent(incident)
+        || round.predates_last_plan()
+    {
         return;
     }
 
     let can_lead = |replica: BrokerId| {
-        replica != broker && partition.isr.contains(&replica) && is_reachable(replica, snapshot, policy)
+        replica != broker
+            && partition.isr.contains(&replica)
+            && is_reachable(replica, snapshot, policy)
     };
     // Somebody may have changed the replicas during the trial.
     let mut replicas = partition.replicas.clone();
     replicas.sort_by_key(|replica| {
         let is_unfit = ineligible_broker(*replica, &[broker].into(), snapshot, policy).is_some();
-        let place_before = trial.replicas_before.iter().position(|before| before == replica).unwrap_or(usize::MAX);
+        let place_before = trial
+            .replicas_before
+            .iter()
+            .position(|before| before == replica)
+            .unwrap_or(usize::MAX);
         (!can_lead(*replica), is_unfit, place_before)
     });
-    let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else { return };
+    let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else {
+        return;
+    };
 
-    let before =
-        OriginalAssignment { partitions: [trial.partition].into_iter().collect(), replicas, leader: Some(leader) };
-    // Without a plan, the failback records that the broker must not lead, and people have its alert.
+    let before = OriginalAssignment {
+        partitions: [trial.partition].into_iter().collect(),
+        replicas,
+        leader: Some(leader),
+    };
+    // Without a plan, the failback records that the broker must not lead, and people have its
+    // alert.
     if let Ok(plan) = plan_undo(incident, &Actor::Tanist, &[before], snapshot, policy) {
-        round.decide(IncidentRef::Open(incident), &Proposal::guarded(plan, snapshot, policy));
+        round.decide(
+            IncidentRef::Open(incident),
+            &Proposal::guarded(plan, snapshot, policy),
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Carries out what operators request about changes: plan, approve, reject, pause, resume and show them.
+//! Carries out what operators request about changes: plan, approve, reject, pause, resume and show
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,25 +17,34 @@ use crate::decide::review::skipped_review;
 use crate::decide::tanist_settings::{MODE, plan_tanist_change};
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{
-    Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
-    ChangeView, ChangeWarning,
+    Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest,
+    ChangeStatus, ChangeStep, ChangeView, ChangeWarning,
 };
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
-use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody, RequestRefusal};
+use tanist_model::operator::{
+    NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody, RequestRefusal,
+};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
 use tanist_model::review::{NoReview, Review};
 use tanist_model::topology::{Topic, Topology};
 
-/// How many partitions the plans of all open changes may concern together. Otherwise, the replicated state does not fit
-/// into a Raft snapshot.
+/// How many partitions the plans of all open changes may concern together. Otherwise, the
+/// replicated state does not fit into a Raft snapshot.
 const OPEN_PARTITIONS_MAX: usize = 30_000;
 
-/// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no search.
-pub(crate) fn order_preview(context: &mut StepContext<'_>, sender: RequestSender, request: &OperatorRequest) {
+/// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no
+/// search.
+pub(crate) fn order_preview(
+    context: &mut StepContext<'_>,
+    sender: RequestSender,
+    request: &OperatorRequest,
+) {
     let subject = match &request.body {
-        RequestBody::Change(ChangeCommand::Preview { request: change, .. }) => {
+        RequestBody::Change(ChangeCommand::Preview {
+            request: change, ..
+        }) => {
             if let Some(plan) = plan_at_once(context, change) {
                 let answer = answer_with_preview(context, request, plan.map(Arc::new));
                 return context.answer(sender, answer);
@@ -47,14 +57,23 @@ pub(crate) fn order_preview(context: &mut StepContext<'_>, sender: RequestSender
 }
 
 /// Returns the plan, or why there is none, if this needs no search.
-fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Result<ChangePlan, ChangeRefusal>> {
+fn plan_at_once(
+    context: &StepContext<'_>,
+    request: &ChangeRequest,
+) -> Option<Result<ChangePlan, ChangeRefusal>> {
     let state = context.state;
-    if context.options.voters.len() == 1 && matches!(request, ChangeRequest::TanistSetting { name, .. } if name == MODE)
+    if context.options.voters.len() == 1
+        && matches!(request, ChangeRequest::TanistSetting { name, .. } if name == MODE)
     {
         return Some(Err(ChangeRefusal::SingleNode));
     }
     match check_undo(request, &state.changes) {
-        Ok(()) => plan_tanist_change(request, context.file_policy, &state.settings, &state.changes),
+        Ok(()) => plan_tanist_change(
+            request,
+            context.file_policy,
+            &state.settings,
+            &state.changes,
+        ),
         Err(why) => Some(Err(why)),
     }
 }
@@ -73,7 +92,10 @@ pub(crate) fn answer_with_preview(
         change.reason = command.reason().cloned();
     }
     let brief = change_brief(context, &change);
-    change.review = brief.rule_check.is_some().then(|| Box::new(skipped_review(&brief, NoReview::Off)));
+    change.review = brief
+        .rule_check
+        .is_some()
+        .then(|| Box::new(skipped_review(&brief, NoReview::Off)));
     show(context, None, change)
 }
 
@@ -82,11 +104,18 @@ pub(crate) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> O
 }
 
 /// Answers what every node can answer without a plan. Returns `None` for other requests.
-pub(crate) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand) -> Option<OperatorResponse> {
+pub(crate) fn answer_question(
+    context: &StepContext<'_>,
+    command: &ChangeCommand,
+) -> Option<OperatorResponse> {
     match command {
         ChangeCommand::List => {
             let changes = context.state.changes.iter().rev();
-            Some(OperatorResponse::Changes(changes.map(|(id, change)| summary(context, Some(*id), change)).collect()))
+            Some(OperatorResponse::Changes(
+                changes
+                    .map(|(id, change)| summary(context, Some(*id), change))
+                    .collect(),
+            ))
         }
         ChangeCommand::Show { change: id } => Some(match context.state.changes.get(id) {
             Some(change) => show(context, Some(*id), change.clone()),
@@ -97,17 +126,32 @@ pub(crate) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand
 }
 
 /// Answers a request that was carried out before. If it was for a new change, returns the change.
-pub(crate) fn answer_repeated(context: &StepContext<'_>, request: &OperatorRequest) -> OperatorResponse {
+pub(crate) fn answer_repeated(
+    context: &StepContext<'_>,
+    request: &OperatorRequest,
+) -> OperatorResponse {
     let wanted = match &request.body {
-        RequestBody::Change(ChangeCommand::Propose { request, .. } | ChangeCommand::Suggest { request, .. }) => {
-            Some(request)
-        }
+        RequestBody::Change(
+            ChangeCommand::Propose { request, .. } | ChangeCommand::Suggest { request, .. },
+        ) => Some(request),
         _ => None,
     };
-    let is_same = |change: &Change| change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted;
-    match context.state.changes.iter().rev().find(|(_, change)| is_same(change)) {
+    let is_same = |change: &Change| {
+        change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted
+    };
+    match context
+        .state
+        .changes
+        .iter()
+        .rev()
+        .find(|(_, change)| is_same(change))
+    {
         Some((id, change)) => show(context, Some(*id), change.clone()),
-        None => OperatorResponse::Done { record: None, plan: None, copying: None },
+        None => OperatorResponse::Done {
+            record: None,
+            plan: None,
+            copying: None,
+        },
     }
 }
 
@@ -119,8 +163,14 @@ fn not_found(id: ChangeId) -> OperatorResponse {
     OperatorResponse::NotFound(NotFound::Change(id))
 }
 
-/// Returns the change for a plan. At least `approvals_min` people have to approve it, whatever its risk.
-fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Actor, approvals_min: u8) -> Change {
+/// Returns the change for a plan. At least `approvals_min` people have to approve it, whatever its
+/// risk.
+fn new_change(
+    context: &StepContext<'_>,
+    plan: Arc<ChangePlan>,
+    by: &Actor,
+    approvals_min: u8,
+) -> Change {
     let policy = &context.options.policy;
     let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
     let approvals_needed = match plan.risk {
@@ -128,31 +178,63 @@ fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Actor, appr
         // Tanist itself only requests replicas that partitions have lost.
         Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
         Risk::None => 0,
-        Risk::Reversible => u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous),
+        Risk::Reversible => {
+            u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous)
+        }
     };
     let expires_at = context.log_time.plus(policy.act.approval_expires);
-    Change::new(plan, by.clone(), context.now.wall_ms, approvals_needed.max(approvals_min), expires_at)
+    Change::new(
+        plan,
+        by.clone(),
+        context.now.wall_ms,
+        approvals_needed.max(approvals_min),
+        expires_at,
+    )
 }
 
-/// Returns the answer that shows a change. A preview and a change that is not recorded yet have no ID.
+/// Returns the answer that shows a change. A preview and a change that is not recorded yet have no
+/// ID.
 fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> OperatorResponse {
-    let replaces = change.replaces.and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
+    let replaces = change
+        .replaces
+        .and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
     let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
-    let mentioned: BTreeSet<TopicId> = plans.flat_map(|plan| &plan.steps).flat_map(topics_of).collect();
+    let mentioned: BTreeSet<TopicId> = plans
+        .flat_map(|plan| &plan.steps)
+        .flat_map(topics_of)
+        .collect();
     let topic = |id: TopicId| Some((id, context.topology()?.topics.get(&id)?.clone()));
     let topics: BTreeMap<TopicId, Topic> = mentioned.into_iter().filter_map(topic).collect();
     let summary = summary(context, id, &change);
-    let Change { effect, plan, review, .. } = change;
-    OperatorResponse::Change(Box::new(ChangeView { summary, replaces, topics, effect, plan, review }))
+    let Change {
+        effect,
+        plan,
+        review,
+        ..
+    } = change;
+    OperatorResponse::Change(Box::new(ChangeView {
+        summary,
+        replaces,
+        topics,
+        effect,
+        plan,
+        review,
+    }))
 }
 
 fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
     match step {
-        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
-            partitions.iter().map(|change| change.partition.topic).collect()
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions
+            .iter()
+            .map(|change| change.partition.topic)
+            .collect(),
+        ChangeStep::CancelReassignments { partitions } => {
+            partitions.iter().map(|id| id.topic).collect()
         }
-        ChangeStep::CancelReassignments { partitions } => partitions.iter().map(|id| id.topic).collect(),
-        ChangeStep::ChangeSettings { settings } => settings.iter().filter_map(|change| change.owner.topic()).collect(),
+        ChangeStep::ChangeSettings { settings } => settings
+            .iter()
+            .filter_map(|change| change.owner.topic())
+            .collect(),
         ChangeStep::AddPartitions { topic, .. } => vec![*topic],
         ChangeStep::CreateTopic(_) | ChangeStep::ChangeTanist { .. } => Vec::new(),
     }
@@ -162,26 +244,47 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
     let topology = context.topology();
     let queued = context.state.queued_plans();
-    let expected = topology.map(|topology| expected_replicas(&queued, topology)).unwrap_or_default();
+    let expected = topology
+        .map(|topology| expected_replicas(&queued, topology))
+        .unwrap_or_default();
     plan.steps.iter().all(|step| match step {
         ChangeStep::ChangeTanist { name, from, .. } => {
-            context.state.settings.get(name).map(|setting| &setting.value) == from.as_ref()
+            context
+                .state
+                .settings
+                .get(name)
+                .map(|setting| &setting.value)
+                == from.as_ref()
         }
         step => topology.is_some_and(|topology| expects(step, topology, &expected)),
     })
 }
 
-fn expects(step: &ChangeStep, topology: &Topology, expected: &BTreeMap<PartitionId, &[BrokerId]>) -> bool {
+fn expects(
+    step: &ChangeStep,
+    topology: &Topology,
+    expected: &BTreeMap<PartitionId, &[BrokerId]>,
+) -> bool {
     match step {
         ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
-            let current = |id| topology.partitions.get(id).map(|partition| partition.replicas.as_slice());
+            let current = |id| {
+                topology
+                    .partitions
+                    .get(id)
+                    .map(|partition| partition.replicas.as_slice())
+            };
             let replicas = |id| expected.get(id).copied().or_else(|| current(id));
-            partitions.iter().all(|change| replicas(&change.partition) == Some(&change.from))
+            partitions
+                .iter()
+                .all(|change| replicas(&change.partition) == Some(&change.from))
         }
-        ChangeStep::AddPartitions { topic, existing, .. } => {
-            u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing)
-        }
-        ChangeStep::CreateTopic(topic) => topology.topics.values().all(|existing| existing.name != topic.name.text()),
+        ChangeStep::AddPartitions {
+            topic, existing, ..
+        } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
+        ChangeStep::CreateTopic(topic) => topology
+            .topics
+            .values()
+            .all(|existing| existing.name != topic.name.text()),
         ChangeStep::ChangeSettings { .. }
         | ChangeStep::CancelReassignments { .. }
         | ChangeStep::ChangeTanist { .. } => true,
@@ -190,13 +293,19 @@ fn expects(step: &ChangeStep, topology: &Topology, expected: &BTreeMap<Partition
 
 /// Returns whether the same request would now need more approvals, because the cluster has changed.
 fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
-    new.as_ref().is_ok_and(|new| change.approvals_needed < new.approvals_needed)
+    new.as_ref()
+        .is_ok_and(|new| change.approvals_needed < new.approvals_needed)
 }
 
-/// Returns why the disks no longer have enough space for a change. They may have filled up since it was planned.
+/// Returns why the disks no longer have enough space for a change. They may have filled up since it
+/// was planned.
 fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
-    let fills =
-        |why: &&ChangeRefusal| matches!(why, ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. });
+    let fills = |why: &&ChangeRefusal| {
+        matches!(
+            why,
+            ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. }
+        )
+    };
     new.as_ref().err().filter(fills).cloned()
 }
 
@@ -205,25 +314,52 @@ impl RequestContext<'_, '_> {
         let (by, request) = (self.request.by.clone(), self.request.id);
         let (id, status) = match command {
             ChangeCommand::Propose { request, reason } => {
-                let Some(new) = self.plan(request, 0) else { return Answered::AfterPlanning };
-                return self.record_new_change(new.map(|new| Change { reason: reason.clone(), ..new }));
+                let Some(new) = self.plan(request, 0) else {
+                    return Answered::AfterPlanning;
+                };
+                return self.record_new_change(new.map(|new| Change {
+                    reason: reason.clone(),
+                    ..new
+                }));
             }
-            ChangeCommand::Suggest { request, reason } => return self.suggest_change(request, reason.clone()),
+            ChangeCommand::Suggest { request, reason } => {
+                return self.suggest_change(request, reason.clone());
+            }
             ChangeCommand::Withdraw { change: id } => {
-                let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-                let is_own = |change: &&Change| change.by_assistant && change.by.person() == Some(&by) && waits(change);
+                let waits = |change: &Change| {
+                    matches!(change.status, ChangeStatus::AwaitingApproval { .. })
+                };
+                let is_own = |change: &&Change| {
+                    change.by_assistant && change.by.person() == Some(&by) && waits(change)
+                };
                 if self.step.state.changes.get(id).filter(is_own).is_none() {
-                    return Answered::Now(OperatorResponse::Refused(RequestRefusal::NotSuggested { change: *id }));
+                    return Answered::Now(OperatorResponse::Refused(
+                        RequestRefusal::NotSuggested { change: *id },
+                    ));
                 }
-                (*id, ChangeStatus::Rejected { by: by.clone(), reason: "withdrawn by the assistant".to_owned() })
+                (
+                    *id,
+                    ChangeStatus::Rejected {
+                        by: by.clone(),
+                        reason: "withdrawn by the assistant".to_owned(),
+                    },
+                )
             }
             ChangeCommand::Approve { change } => return self.approve_change(*change),
-            ChangeCommand::Reject { change, reason } => {
-                (*change, ChangeStatus::Rejected { by: by.clone(), reason: reason.text().to_owned() })
-            }
-            ChangeCommand::Pause { change, reason } => {
-                (*change, ChangeStatus::Paused { by: by.clone(), reason: reason.text().to_owned() })
-            }
+            ChangeCommand::Reject { change, reason } => (
+                *change,
+                ChangeStatus::Rejected {
+                    by: by.clone(),
+                    reason: reason.text().to_owned(),
+                },
+            ),
+            ChangeCommand::Pause { change, reason } => (
+                *change,
+                ChangeStatus::Paused {
+                    by: by.clone(),
+                    reason: reason.text().to_owned(),
+                },
+            ),
             ChangeCommand::Resume { change } => (*change, ChangeStatus::Running),
             ChangeCommand::Preview { .. }
             | ChangeCommand::Advise
@@ -231,11 +367,15 @@ impl RequestContext<'_, '_> {
             | ChangeCommand::Show { .. } => {
                 let answer = answer_question(self.step, command);
                 debug_assert!(answer.is_some(), "each node answers {command:?} by itself");
-                return Answered::Now(answer.unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)));
+                return Answered::Now(
+                    answer.unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
+                );
             }
         };
         let state = self.step.state;
-        let Some(change) = state.changes.get(&id) else { return Answered::Now(not_found(id)) };
+        let Some(change) = state.changes.get(&id) else {
+            return Answered::Now(not_found(id));
+        };
         let is_resume = matches!(command, ChangeCommand::Resume { .. });
         if is_resume && self.step.options.policy.mode == Mode::Observe {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
@@ -249,7 +389,9 @@ impl RequestContext<'_, '_> {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         }
         if is_resume {
-            let Some(new) = self.plan(&change.plan.request, 0) else { return Answered::AfterPlanning };
+            let Some(new) = self.plan(&change.plan.request, 0) else {
+                return Answered::AfterPlanning;
+            };
             if let Some(why) = lacks_space(&new) {
                 return Answered::Now(refused(why));
             }
@@ -257,18 +399,38 @@ impl RequestContext<'_, '_> {
                 return self.replace_change(id, new);
             }
         }
-        let answer = show(self.step, Some(id), Change { status: status.clone(), ..change.clone() });
-        let record = ChangeRecord::StatusChanged { status, by: Some(by), request: Some(request) };
+        let answer = show(
+            self.step,
+            Some(id),
+            Change {
+                status: status.clone(),
+                ..change.clone()
+            },
+        );
+        let record = ChangeRecord::StatusChanged {
+            status,
+            by: Some(by),
+            request: Some(request),
+        };
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 
-    /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's request then comes back
-    /// with the plan.
-    fn plan(&mut self, request: &ChangeRequest, approvals_min: u8) -> Option<Result<Change, ChangeRefusal>> {
-        // Tanist's own settings need no search, so a request to stop Tanist does not wait for other plans.
+    /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's
+    /// request then comes back with the plan.
+    fn plan(
+        &mut self,
+        request: &ChangeRequest,
+        approvals_min: u8,
+    ) -> Option<Result<Change, ChangeRefusal>> {
+        // Tanist's own settings need no search, so a request to stop Tanist does not wait for other
+        // plans.
         let at_once = || plan_at_once(self.step, request);
         let Some(plan) = self.plan.take().or_else(|| Some(at_once()?.map(Arc::new))) else {
-            self.step.order_plan(self.sender, self.request, PlanningSubject::Change(request.clone()));
+            self.step.order_plan(
+                self.sender,
+                self.request,
+                PlanningSubject::Change(request.clone()),
+            );
             return None;
         };
         Some(plan.and_then(|plan| {
@@ -282,9 +444,14 @@ impl RequestContext<'_, '_> {
 
     /// Returns how many people must approve a change at least.
     ///
-    /// An assistant can have another name than the person whom it serves. Only two people are certainly a second person.
+    /// An assistant can have another name than the person whom it serves. Only two people are
+    /// certainly a second person.
     fn approvals_min(&self, by_assistant: bool) -> u8 {
-        if by_assistant && self.step.options.policy.approval.second_person { 2 } else { 1 }
+        if by_assistant && self.step.options.policy.approval.second_person {
+            2
+        } else {
+            1
+        }
     }
 
     /// Returns why the change must not start now. In mode `observe`, only Tanist itself can change.
@@ -293,7 +460,8 @@ impl RequestContext<'_, '_> {
             return None;
         }
         if change.plan.tanist_setting().is_none() {
-            return (self.step.options.policy.mode == Mode::Observe).then_some(RequestRefusal::ObserveOnly);
+            return (self.step.options.policy.mode == Mode::Observe)
+                .then_some(RequestRefusal::ObserveOnly);
         }
         // The running plan ends under the settings with which it was made.
         (!self.step.state.intents.is_empty()).then_some(RequestRefusal::Busy)
@@ -302,19 +470,37 @@ impl RequestContext<'_, '_> {
     /// Records the suggestion of an assistant. If the same one waits already, returns that.
     fn suggest_change(&mut self, request: &ChangeRequest, reason: Option<Reason>) -> Answered {
         let is_same = |change: &Change| {
-            matches!(change.status, ChangeStatus::AwaitingApproval { .. }) && change.plan.request == *request
+            matches!(change.status, ChangeStatus::AwaitingApproval { .. })
+                && change.plan.request == *request
         };
-        if let Some((id, change)) = self.step.state.changes.iter().find(|(_, change)| is_same(change)) {
+        if let Some((id, change)) = self
+            .step
+            .state
+            .changes
+            .iter()
+            .find(|(_, change)| is_same(change))
+        {
             return Answered::Now(show(self.step, Some(*id), change.clone()));
         }
         if !self.step.state.may_suggest(self.step.log_time) {
             return Answered::Now(refused(ChangeRefusal::TooManySuggestions));
         }
-        let Some(new) = self.plan(request, self.approvals_min(true)) else { return Answered::AfterPlanning };
+        let Some(new) = self.plan(request, self.approvals_min(true)) else {
+            return Answered::AfterPlanning;
+        };
         // Any approver could start it, and so become an admin.
-        let new =
-            new.and_then(|new| if new.plan.is_about_person() { Err(ChangeRefusal::OnlyForAdmins) } else { Ok(new) });
-        self.record_new_change(new.map(|new| Change { by_assistant: true, reason, ..new }))
+        let new = new.and_then(|new| {
+            if new.plan.is_about_person() {
+                Err(ChangeRefusal::OnlyForAdmins)
+            } else {
+                Ok(new)
+            }
+        });
+        self.record_new_change(new.map(|new| Change {
+            by_assistant: true,
+            reason,
+            ..new
+        }))
     }
 
     fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Answered {
@@ -325,9 +511,16 @@ impl RequestContext<'_, '_> {
         if let Some(why) = self.may_not_start(&change) {
             return Answered::Now(OperatorResponse::Refused(why));
         }
-        let open = self.step.state.changes.values().filter(|other| !other.has_ended());
+        let open = self
+            .step
+            .state
+            .changes
+            .values()
+            .filter(|other| !other.has_ended());
         let partitions: usize = open.map(|other| other.plan.partition_count()).sum();
-        if 0 < partitions && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count()) {
+        if 0 < partitions
+            && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count())
+        {
             return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
         }
         let record = self.requested(&change);
@@ -340,7 +533,10 @@ impl RequestContext<'_, '_> {
         Body::Change(ChangeRecord::Requested {
             plan: Arc::clone(&change.plan),
             approvals_needed: change.approvals_needed,
-            expires_at: self.step.log_time.plus(self.step.options.policy.act.approval_expires),
+            expires_at: self
+                .step
+                .log_time
+                .plus(self.step.options.policy.act.approval_expires),
             by: change.by.clone(),
             request: self.request.id,
             replaces: change.replaces,
@@ -349,9 +545,16 @@ impl RequestContext<'_, '_> {
         })
     }
 
-    /// Returns the record that demotes brokers for planned work. It needs the same approvals as `tanist demote`.
-    pub(super) fn demotion_for_work(&self, brokers: BTreeSet<BrokerId>) -> Result<Body, ChangeRefusal> {
-        let plan = self.step.plan_now(&ChangeRequest::Demote { brokers, end: DemotionEnd::AfterWork })?;
+    /// Returns the record that demotes brokers for planned work. It needs the same approvals as
+    /// `tanist demote`.
+    pub(super) fn demotion_for_work(
+        &self,
+        brokers: BTreeSet<BrokerId>,
+    ) -> Result<Body, ChangeRefusal> {
+        let plan = self.step.plan_now(&ChangeRequest::Demote {
+            brokers,
+            end: DemotionEnd::AfterWork,
+        })?;
         Ok(self.requested(&new_change(self.step, plan, &self.actor(), 0)))
     }
 
@@ -359,10 +562,14 @@ impl RequestContext<'_, '_> {
     fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Answered {
         let old = self.step.state.changes.get(&id);
         let status = match old.map(|old| &old.status) {
-            Some(ChangeStatus::AwaitingApproval { expires_at, .. }) if *expires_at <= self.step.log_time => {
+            Some(ChangeStatus::AwaitingApproval { expires_at, .. })
+                if *expires_at <= self.step.log_time =>
+            {
                 ChangeStatus::Expired
             }
-            _ => ChangeStatus::OutOfDate { why: ChangeRefusal::ClusterChanged },
+            _ => ChangeStatus::OutOfDate {
+                why: ChangeRefusal::ClusterChanged,
+            },
         };
         self.records.write_status(id, status);
         // The approver has not requested the change, and may approve the new plan too.
@@ -382,21 +589,31 @@ impl RequestContext<'_, '_> {
     fn approve_change(&mut self, id: ChangeId) -> Answered {
         let by = self.request.by.clone();
         let state = self.step.state;
-        let Some(change) = state.changes.get(&id) else { return Answered::Now(not_found(id)) };
+        let Some(change) = state.changes.get(&id) else {
+            return Answered::Now(not_found(id));
+        };
         let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         };
         if change.approvals.contains(&by) {
-            return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved {
+                by,
+            }));
         }
-        if self.step.options.policy.approval.second_person && change.by.person() == Some(&by) && !change.by_assistant {
+        if self.step.options.policy.approval.second_person
+            && change.by.person() == Some(&by)
+            && !change.by_assistant
+        {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
         }
         if let Some(why) = self.may_not_start(change) {
             return Answered::Now(OperatorResponse::Refused(why));
         }
         // A new plan waits for an approval, because no person has seen it.
-        let Some(new) = self.plan(&change.plan.request, self.approvals_min(change.by_assistant)) else {
+        let Some(new) = self.plan(
+            &change.plan.request,
+            self.approvals_min(change.by_assistant),
+        ) else {
             return Answered::AfterPlanning;
         };
         if expires_at <= self.step.log_time
@@ -416,7 +633,11 @@ impl RequestContext<'_, '_> {
         }
         let answer = show(self.step, Some(id), approved);
         let against_rule = change.review.as_deref().is_some_and(Review::breaks_rule);
-        let record = ChangeRecord::Approved { by, request: self.request.id, against_rule };
+        let record = ChangeRecord::Approved {
+            by,
+            request: self.request.id,
+            against_rule,
+        };
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 }

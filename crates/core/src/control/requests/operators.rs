@@ -1,6 +1,7 @@
 //! Carries out what operators request: approve, reject, undo, pause, resume.
 //!
-//! The API has already checked the operator's role. The answer follows once the record is committed.
+//! The API has already checked the operator's role. The answer follows once the record is
+//! committed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,8 @@ use tanist_model::ids::{Actor, BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{
-    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
+    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody,
+    RequestRefusal,
 };
 use tanist_model::plan::{Origin, PlanDigest, Risk};
 use tanist_model::record::{Body, DecidedAction, NoPlan, Withdrawal};
@@ -81,23 +83,37 @@ impl<'b> RequestContext<'_, 'b> {
             RequestBody::Undo { incident } => self.undo(*incident),
             RequestBody::Isolate { broker } => self.isolate(*broker),
             RequestBody::Pause { reason } => {
-                let body = Body::Paused { by, reason: reason.text().to_owned(), request };
-                let answer = OperatorResponse::Done { record: None, plan: None, copying: copying_change(self.step) };
+                let body = Body::Paused {
+                    by,
+                    reason: reason.text().to_owned(),
+                    request,
+                };
+                let answer = OperatorResponse::Done {
+                    record: None,
+                    plan: None,
+                    copying: copying_change(self.step),
+                };
                 self.record_and_answer(IncidentRef::None, body, answer)
             }
             RequestBody::Resume => self.resume(),
-            RequestBody::BeginMaintenance { brokers, lasts, reason } => {
-                self.begin_maintenance(brokers, *lasts, reason.text())
-            }
+            RequestBody::BeginMaintenance {
+                brokers,
+                lasts,
+                reason,
+            } => self.begin_maintenance(brokers, *lasts, reason.text()),
             RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
             RequestBody::Change(command) => self.carry_out_change(command),
-            RequestBody::Restart(command) => {
-                self.record_restart(command).map_or_else(refused, |()| Answered::AfterCommit)
-            }
+            RequestBody::Restart(command) => self
+                .record_restart(command)
+                .map_or_else(refused, |()| Answered::AfterCommit),
             // These change nothing, and other parts of Tanist answer them.
             other => {
                 let answered_by = other.rule().answered_by;
-                debug_assert_ne!(answered_by, AnsweredBy::LeadersController, "{other:?} is not carried out");
+                debug_assert_ne!(
+                    answered_by,
+                    AnsweredBy::LeadersController,
+                    "{other:?} is not carried out"
+                );
                 refused(RequestRefusal::Unanswered)
             }
         }
@@ -113,7 +129,15 @@ impl<'b> RequestContext<'_, 'b> {
 
     /// Writes a record, and answers "done" once it is committed.
     fn record(&mut self, incident: IncidentRef, body: Body, plan: Option<PlanDigest>) -> Answered {
-        self.record_and_answer(incident, body, OperatorResponse::Done { record: None, plan, copying: None })
+        self.record_and_answer(
+            incident,
+            body,
+            OperatorResponse::Done {
+                record: None,
+                plan,
+                copying: None,
+            },
+        )
     }
 
     pub(super) fn record_and_answer(
@@ -128,27 +152,64 @@ impl<'b> RequestContext<'_, 'b> {
 
     fn resume(&mut self) -> Answered {
         if self.step.state.operator_pause.is_some() {
-            let body = Body::Resumed { by: self.request.by.clone(), request: self.request.id };
+            let body = Body::Resumed {
+                by: self.request.by.clone(),
+                request: self.request.id,
+            };
             return self.record(IncidentRef::None, body, None);
         }
-        Answered::Now(match self.step.observations.paused_by_file(self.step.state) {
-            Some((node, _)) => OperatorResponse::Refused(RequestRefusal::PausedByFile { node }),
-            None => OperatorResponse::Done { record: None, plan: None, copying: None },
-        })
+        Answered::Now(
+            match self.step.observations.paused_by_file(self.step.state) {
+                Some((node, _)) => OperatorResponse::Refused(RequestRefusal::PausedByFile { node }),
+                None => OperatorResponse::Done {
+                    record: None,
+                    plan: None,
+                    copying: None,
+                },
+            },
+        )
     }
 
-    /// Begins the maintenance of brokers and demotes them. Answers with all brokers that are then in maintenance.
-    fn begin_maintenance(&mut self, brokers: &BTreeSet<BrokerId>, lasts: Duration, reason: &str) -> Answered {
+    /// Begins the maintenance of brokers and demotes them. Answers with all brokers that are then
+    /// in maintenance.
+    fn begin_maintenance(
+        &mut self,
+        brokers: &BTreeSet<BrokerId>,
+        lasts: Duration,
+        reason: &str,
+    ) -> Answered {
         if let Some(unknown) = self.unknown_broker(brokers) {
             return unknown;
         }
-        let (by, reason, lasts) = (self.request.by.clone(), reason.to_owned(), lasts.min(MAINTENANCE_MAX));
-        let new = new_maintenance(&by, &reason, lasts, self.step.log_time, self.step.now.wall_ms);
+        let (by, reason, lasts) = (
+            self.request.by.clone(),
+            reason.to_owned(),
+            lasts.min(MAINTENANCE_MAX),
+        );
+        let new = new_maintenance(
+            &by,
+            &reason,
+            lasts,
+            self.step.log_time,
+            self.step.now.wall_ms,
+        );
         let mut all = maintenance(self.step);
         all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
-        let body = Body::MaintenanceBegan { brokers: brokers.clone(), lasts, by, reason, request: self.request.id };
-        self.records.write_for(self.sender, IncidentRef::None, body, OperatorResponse::Maintenance(all));
-        // The maintenance also begins if the leaders cannot move. The status then shows that the brokers are not demoted.
+        let body = Body::MaintenanceBegan {
+            brokers: brokers.clone(),
+            lasts,
+            by,
+            reason,
+            request: self.request.id,
+        };
+        self.records.write_for(
+            self.sender,
+            IncidentRef::None,
+            body,
+            OperatorResponse::Maintenance(all),
+        );
+        // The maintenance also begins if the leaders cannot move. The status then shows that the
+        // brokers are not demoted.
         if self.step.options.policy.mode != Mode::Observe
             && let Ok(demotion) = self.demotion_for_work(brokers.clone())
         {
@@ -160,10 +221,17 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the answer if the cluster does not have one of these brokers.
     fn unknown_broker(&self, brokers: &BTreeSet<BrokerId>) -> Option<Answered> {
         // If the metadata is not known yet, trust the operator.
-        let known = &self.step.topology().filter(|topology| !topology.brokers.is_empty())?.brokers;
-        let target = FailureTarget::Broker(*brokers.iter().find(|broker| !known.contains_key(broker))?);
+        let known = &self
+            .step
+            .topology()
+            .filter(|topology| !topology.brokers.is_empty())?
+            .brokers;
+        let target =
+            FailureTarget::Broker(*brokers.iter().find(|broker| !known.contains_key(broker))?);
         let known = known.keys().copied().map(FailureTarget::Broker).collect();
-        Some(Answered::Now(OperatorResponse::NotFound(NotFound::FailureTarget { target, known })))
+        Some(Answered::Now(OperatorResponse::NotFound(
+            NotFound::FailureTarget { target, known },
+        )))
     }
 
     fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Answered {
@@ -173,7 +241,11 @@ impl<'b> RequestContext<'_, 'b> {
         }
         all.retain(|broker, _| !brokers.contains(broker));
         let (by, request) = (self.request.by.clone(), self.request.id);
-        let body = Body::MaintenanceEnded { brokers: brokers.clone(), by, request };
+        let body = Body::MaintenanceEnded {
+            brokers: brokers.clone(),
+            by,
+            request,
+        };
         self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
     }
 
@@ -183,7 +255,12 @@ impl<'b> RequestContext<'_, 'b> {
             Err(answer) => return Answered::Now(answer),
         };
         let (by, request) = (self.request.by.clone(), self.request.id);
-        let body = Body::Rejected { plan, by, reason: reason.to_owned(), request };
+        let body = Body::Rejected {
+            plan,
+            by,
+            reason: reason.to_owned(),
+            request,
+        };
         self.record(IncidentRef::Open(pending.incident), body, Some(plan))
     }
 
@@ -204,9 +281,11 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
         }
         let is_own = match &pending.plan.origin {
-            Origin::Undo { by: Actor::Person(requester), .. } | Origin::Isolation { by: requester, .. } => {
-                requester == by
+            Origin::Undo {
+                by: Actor::Person(requester),
+                ..
             }
+            | Origin::Isolation { by: requester, .. } => requester == by,
             _ => false,
         };
         if policy.approval.second_person && is_own {
@@ -214,34 +293,54 @@ impl<'b> RequestContext<'_, 'b> {
         }
         let snapshot = self.step.assemble();
         let new = self.plan_again(pending, &snapshot);
-        let Some(proposal) = new.as_ref().filter(|new| new.plan().is_some_and(|(_, digest)| digest == plan)) else {
+        let Some(proposal) = new
+            .as_ref()
+            .filter(|new| new.plan().is_some_and(|(_, digest)| digest == plan))
+        else {
             return self.answer_superseded(plan, pending, new.as_ref());
         };
         if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
             return refused(RequestRefusal::Held(objections.clone()));
         }
         let incident = IncidentRef::Open(pending.incident);
-        let approved = Body::Approved { plan, by: by.clone(), request: self.request.id };
-        let approvals = u8::try_from(pending.approvals.len()).unwrap_or(u8::MAX).saturating_add(1);
+        let approved = Body::Approved {
+            plan,
+            by: by.clone(),
+            request: self.request.id,
+        };
+        let approvals = u8::try_from(pending.approvals.len())
+            .unwrap_or(u8::MAX)
+            .saturating_add(1);
         let missing = pending.approvals_required.saturating_sub(approvals);
         if 0 < missing {
             let answer = OperatorResponse::MoreApprovalsNeeded { plan, missing };
             return self.record_and_answer(incident, approved, answer);
         }
         let _ = self.record(incident, approved, Some(plan));
-        let decision = self.decision(pending.incident, proposal, &snapshot, act_verdict(policy, snapshot.taken_at));
+        let decision = self.decision(
+            pending.incident,
+            proposal,
+            &snapshot,
+            act_verdict(policy, snapshot.taken_at),
+        );
         self.record(incident, decision, Some(plan))
     }
 
-    /// Returns the plan that Tanist would propose now. If its digest is still the same, nothing relevant has changed.
+    /// Returns the plan that Tanist would propose now. If its digest is still the same, nothing
+    /// relevant has changed.
     fn plan_again(&self, pending: &PendingApproval, snapshot: &Snapshot) -> Option<Proposal> {
         let policy = &self.step.options.policy;
-        let original = self.step.state.original_orders_of(self.step.state.broker_of(pending.incident)?);
+        let original = self
+            .step
+            .state
+            .original_orders_of(self.step.state.broker_of(pending.incident)?);
         let plan = match &pending.plan.origin {
             Origin::Finding { broker, .. } => {
                 return evaluate_broker(*broker, snapshot, policy).map(Proposal::FromFinding);
             }
-            Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &original, snapshot, policy),
+            Origin::Failback { broker, incident } => {
+                plan_failback(*broker, *incident, &original, snapshot, policy)
+            }
             Origin::Undo { incident, by } => plan_undo(*incident, by, &original, snapshot, policy),
             Origin::Isolation { broker, .. } => {
                 return self
@@ -251,25 +350,41 @@ impl<'b> RequestContext<'_, 'b> {
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
         };
-        plan.ok().map(|plan| Proposal::guarded(plan, snapshot, policy))
+        plan.ok()
+            .map(|plan| Proposal::guarded(plan, snapshot, policy))
     }
 
-    fn answer_superseded(&mut self, plan: PlanDigest, pending: &PendingApproval, new: Option<&Proposal>) -> Answered {
+    fn answer_superseded(
+        &mut self,
+        plan: PlanDigest,
+        pending: &PendingApproval,
+        new: Option<&Proposal>,
+    ) -> Answered {
         let new = new.and_then(Proposal::plan);
         let by = new.map(|(_, digest)| digest);
         let difference = differences(&pending.plan, new.map(|(plan, _)| plan));
-        let body = Body::Withdrawn { plan, why: Withdrawal::Superseded { by } };
-        let answer = OperatorResponse::Superseded { plan, by, difference };
+        let body = Body::Withdrawn {
+            plan,
+            why: Withdrawal::Superseded { by },
+        };
+        let answer = OperatorResponse::Superseded {
+            plan,
+            by,
+            difference,
+        };
         self.record_and_answer(IncidentRef::Open(pending.incident), body, answer)
     }
 
-    /// Restores the replica orders from before an incident, after an approval if the guard asks for one. If a suspected broker
-    /// has nothing to get back, there can be no trial, and the person's word clears it.
+    /// Restores the replica orders from before an incident, after an approval if the guard asks for
+    /// one. If a suspected broker has nothing to get back, there can be no trial, and the person's
+    /// word clears it.
     fn undo(&mut self, id: IncidentId) -> Answered {
         let policy = &self.step.options.policy;
         let snapshot = self.step.assemble();
         let broker = self.step.state.broker_of(id);
-        let original = broker.map(|broker| self.step.state.original_orders_of(broker)).unwrap_or_default();
+        let original = broker
+            .map(|broker| self.step.state.original_orders_of(broker))
+            .unwrap_or_default();
         let planned = plan_undo(id, &self.actor(), &original, &snapshot, policy);
 
         if let Some(broker) = broker
@@ -278,7 +393,11 @@ impl<'b> RequestContext<'_, 'b> {
             && self.ongoing_incident(broker, &snapshot).is_none()
         {
             let transition = Transition::Cleared(Proof::PersonAgrees(self.request.by.clone()));
-            return self.record(IncidentRef::Open(id), Body::BrokerChanged { broker, transition }, None);
+            return self.record(
+                IncidentRef::Open(id),
+                Body::BrokerChanged { broker, transition },
+                None,
+            );
         }
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
@@ -294,7 +413,8 @@ impl<'b> RequestContext<'_, 'b> {
         self.run_or_await_approval(id, &proposal, &snapshot)
     }
 
-    /// Runs `isolate.command` for a broker that has failed, after an approval if the guard asks for one.
+    /// Runs `isolate.command` for a broker that has failed, after an approval if the guard asks for
+    /// one.
     fn isolate(&mut self, broker: BrokerId) -> Answered {
         if let Some(unknown) = self.unknown_broker(&[broker].into()) {
             return unknown;
@@ -311,40 +431,75 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::NotFailed(broker));
         };
         let record = snapshot.constraints.brokers.get(&broker);
-        if record
-            .is_some_and(|record| record.phase() == Some(&Phase::Isolated) && record.isolation == Some(Isolation::Done))
-        {
+        if record.is_some_and(|record| {
+            record.phase() == Some(&Phase::Isolated) && record.isolation == Some(Isolation::Done)
+        }) {
             return refused(RequestRefusal::AlreadyIsolated(broker));
         }
-        let plan = plan_isolation(Origin::Isolation { broker, by: self.request.by.clone() }, broker, Vec::new());
-        self.run_or_await_approval(id, &Proposal::guarded(plan, &snapshot, &options.policy), &snapshot)
+        let plan = plan_isolation(
+            Origin::Isolation {
+                broker,
+                by: self.request.by.clone(),
+            },
+            broker,
+            Vec::new(),
+        );
+        self.run_or_await_approval(
+            id,
+            &Proposal::guarded(plan, &snapshot, &options.policy),
+            &snapshot,
+        )
     }
 
-    /// Returns the incident of a broker, unless it has recovered. Its incident then stays open until the failback.
+    /// Returns the incident of a broker, unless it has recovered. Its incident then stays open
+    /// until the failback.
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
         let (id, incident) = self.step.state.incident_of(broker)?;
         let found = detect_broker(broker, snapshot, &self.step.options.policy);
         // A broker whose disk hangs while no client writes only lags.
-        let has_finding =
-            found.is_some_and(|found| found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging);
+        let has_finding = found.is_some_and(|found| {
+            found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging
+        });
         (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some(id)
     }
 
-    /// Records the intent to run a plan that a person has asked for, or that it waits for an approval.
-    fn run_or_await_approval(&mut self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot) -> Answered {
+    /// Records the intent to run a plan that a person has asked for, or that it waits for an
+    /// approval.
+    fn run_or_await_approval(
+        &mut self,
+        id: IncidentId,
+        proposal: &Proposal,
+        snapshot: &Snapshot,
+    ) -> Answered {
         let policy = &self.step.options.policy;
         let Ok((_, plan, ruling)) = proposal.executable_plan() else {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
         let (verdict, answer) = match *ruling {
-            GuardRuling::Held(ref objections) => return refused(RequestRefusal::Held(objections.clone())),
+            GuardRuling::Held(ref objections) => {
+                return refused(RequestRefusal::Held(objections.clone()));
+            }
             GuardRuling::Allowed => (
                 act_verdict(policy, snapshot.taken_at),
-                OperatorResponse::Done { record: None, plan: Some(plan), copying: None },
+                OperatorResponse::Done {
+                    record: None,
+                    plan: Some(plan),
+                    copying: None,
+                },
             ),
-            GuardRuling::NeedsApproval { approvals_needed, expires_in, .. } => (
-                DecidedAction::AwaitApproval { expires_at: snapshot.taken_at.plus(expires_in), approvals_needed },
-                OperatorResponse::PendingApproval { plan, approvals_needed },
+            GuardRuling::NeedsApproval {
+                approvals_needed,
+                expires_in,
+                ..
+            } => (
+                DecidedAction::AwaitApproval {
+                    expires_at: snapshot.taken_at.plus(expires_in),
+                    approvals_needed,
+                },
+                OperatorResponse::PendingApproval {
+                    plan,
+                    approvals_needed,
+                },
             ),
         };
         let decision = self.decision(id, proposal, snapshot, verdict);
@@ -352,21 +507,37 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Returns the record of a decision that an operator has made.
-    fn decision(&self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot, verdict: DecidedAction) -> Body {
+    fn decision(
+        &self,
+        id: IncidentId,
+        proposal: &Proposal,
+        snapshot: &Snapshot,
+        verdict: DecidedAction,
+    ) -> Body {
         let (mut review, mut parent) = (None, None);
         if let Some((plan, digest)) = proposal.plan() {
-            let subject =
-                PlanContext { incident: Some(id), finding: proposal.finding(), plan, digest, snapshot, change: None };
+            let subject = PlanContext {
+                incident: Some(id),
+                finding: proposal.finding(),
+                plan,
+                digest,
+                snapshot,
+                change: None,
+            };
             review = Some(match review_outcome(self.step, self.incidents, subject) {
                 // Such a plan would wait for its review, but the person was faster.
-                ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) if Risk::Reversible < plan.risk => {
+                ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)
+                    if Risk::Reversible < plan.risk =>
+                {
                     ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))
                 }
                 outcome => outcome,
             });
             parent = parent_plan(self.step.state, Some(id), digest);
         }
-        Body::Decided(Box::new(proposal.decision(snapshot, verdict, review, parent)))
+        Body::Decided(Box::new(
+            proposal.decision(snapshot, verdict, review, parent),
+        ))
     }
 
     /// Finds the plan that waits for approval and whose digest has this prefix.
@@ -375,7 +546,11 @@ impl<'b> RequestContext<'_, 'b> {
         prefix: &DigestPrefix,
     ) -> Result<(PlanDigest, &'b PendingApproval), OperatorResponse> {
         let state = self.step.state;
-        let found: Vec<_> = state.pending_approvals.iter().filter(|(plan, _)| prefix.matches(plan)).collect();
+        let found: Vec<_> = state
+            .pending_approvals
+            .iter()
+            .filter(|(plan, _)| prefix.matches(plan))
+            .collect();
         match found.as_slice() {
             [] => Err(self.explain_missing(prefix)),
             [(plan, pending)] => Ok((**plan, pending)),
@@ -389,15 +564,27 @@ impl<'b> RequestContext<'_, 'b> {
     /// Tells why a plan does not wait for approval: it was replaced, has expired, or never existed.
     fn explain_missing(&self, prefix: &DigestPrefix) -> OperatorResponse {
         let state = self.step.state;
-        let Some(withdrawn) = state.withdrawn_plans.iter().rev().find(|plan| prefix.matches(&plan.digest)) else {
+        let Some(withdrawn) = state
+            .withdrawn_plans
+            .iter()
+            .rev()
+            .find(|plan| prefix.matches(&plan.digest))
+        else {
             return OperatorResponse::NotFound(NotFound::Plan(prefix.clone()));
         };
         let plan = withdrawn.digest;
         if withdrawn.reason == Withdrawal::Expired {
             return OperatorResponse::Refused(RequestRefusal::Expired { plan });
         }
-        let new = state.pending_approvals.iter().find(|(_, pending)| pending.incident == withdrawn.incident);
+        let new = state
+            .pending_approvals
+            .iter()
+            .find(|(_, pending)| pending.incident == withdrawn.incident);
         let difference = differences(&withdrawn.plan, new.map(|(_, pending)| &pending.plan));
-        OperatorResponse::Superseded { plan, by: new.map(|(digest, _)| *digest), difference }
+        OperatorResponse::Superseded {
+            plan,
+            by: new.map(|(digest, _)| *digest),
+            difference,
+        }
     }
 }

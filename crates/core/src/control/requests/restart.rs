@@ -1,7 +1,8 @@
 //! Keeps the progress of a rolling restart, and stops it at the first surprise.
 //!
-//! `monitor/next_restart.rs` decides who is next. The call of `tanist restart` records this decision here before it runs a
-//! command. So after a crash of the call or of a node, the state shows each process that may go down.
+//! `monitor/next_restart.rs` decides who is next. The call of `tanist restart` records this
+//! decision here before it runs a command. So after a crash of the call or of a node, the state
+//! shows each process that may go down.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,26 +19,41 @@ use tanist_model::ids::{Actor, BrokerId, ControllerId, RecordIndex};
 use tanist_model::operator::{OperatorResponse, RequestRefusal};
 use tanist_model::record::Body;
 use tanist_model::restart::{
-    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartEvent, RestartPhase, RestartRefusal, RestartStatus,
-    RestartStep, RestartStop,
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartEvent, RestartPhase,
+    RestartRefusal, RestartStatus, RestartStep, RestartStop,
 };
 
-/// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as long.
+/// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as
+/// long.
 const CONTROLLER_DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 impl RequestContext<'_, '_> {
     /// Records what a call of `tanist restart` requests.
-    pub(super) fn record_restart(&mut self, command: &RestartCommand) -> Result<(), RequestRefusal> {
+    pub(super) fn record_restart(
+        &mut self,
+        command: &RestartCommand,
+    ) -> Result<(), RequestRefusal> {
         let event = event_for(self.step, command)?;
         let chosen: BTreeSet<BrokerId> = match &event {
-            RestartEvent::Step(RestartStep::Choose(next)) => next.iter().filter_map(|next| next.broker()).collect(),
+            RestartEvent::Step(RestartStep::Choose(next)) => {
+                next.iter().filter_map(|next| next.broker()).collect()
+            }
             _ => BTreeSet::new(),
         };
         let demotion = (!chosen.is_empty()).then(|| self.demotion_for_work(chosen));
         let demotion = demotion.transpose().map_err(RequestRefusal::Change)?;
-        let body = Body::Restart { event, by: self.actor(), request: Some(self.request.id) };
-        let done = OperatorResponse::Done { record: None, plan: None, copying: None };
-        self.records.write_for(self.sender, IncidentRef::None, body, done);
+        let body = Body::Restart {
+            event,
+            by: self.actor(),
+            request: Some(self.request.id),
+        };
+        let done = OperatorResponse::Done {
+            record: None,
+            plan: None,
+            copying: None,
+        };
+        self.records
+            .write_for(self.sender, IncidentRef::None, body, done);
         if let Some(demotion) = demotion {
             self.records.write(IncidentRef::New, demotion);
         }
@@ -45,8 +61,15 @@ impl RequestContext<'_, '_> {
     }
 }
 
-fn event_for(context: &StepContext<'_>, command: &RestartCommand) -> Result<RestartEvent, RequestRefusal> {
-    let open = context.state.restart.as_ref().filter(|restart| !restart.has_ended());
+fn event_for(
+    context: &StepContext<'_>,
+    command: &RestartCommand,
+) -> Result<RestartEvent, RequestRefusal> {
+    let open = context
+        .state
+        .restart
+        .as_ref()
+        .filter(|restart| !restart.has_ended());
     let open = open.ok_or(RequestRefusal::Restart(RestartRefusal::NotBegun));
     let may_act = || match cannot_act(context) {
         None => Ok(()),
@@ -54,14 +77,25 @@ fn event_for(context: &StepContext<'_>, command: &RestartCommand) -> Result<Rest
         Some(_) => Err(RequestRefusal::Restart(RestartRefusal::Paused)),
     };
     match command {
-        RestartCommand::Begin { call, processes, options } => {
+        RestartCommand::Begin {
+            call,
+            processes,
+            options,
+        } => {
             may_act()?;
             check_last_restart(context).map_err(RequestRefusal::Restart)?;
             let processes = find_processes(context, processes.as_ref())?;
-            Ok(RestartEvent::Began { call: *call, processes, options: *options })
+            Ok(RestartEvent::Began {
+                call: *call,
+                processes,
+                options: *options,
+            })
         }
         RestartCommand::Resume { call, options } => {
-            open.and(may_act()).map(|()| RestartEvent::Resumed { call: *call, options: *options })
+            open.and(may_act()).map(|()| RestartEvent::Resumed {
+                call: *call,
+                options: *options,
+            })
         }
         RestartCommand::Cancel => open.map(|_| RestartEvent::Cancelled),
         RestartCommand::Advance { seen, step } if is_possible(context, *seen, step) => {
@@ -73,13 +107,23 @@ fn event_for(context: &StepContext<'_>, command: &RestartCommand) -> Result<Rest
 
 /// Refuses a new restart while the last one can still stop a process.
 fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
-    let Some(last) = &context.state.restart else { return Ok(()) };
+    let Some(last) = &context.state.restart else {
+        return Ok(());
+    };
     if !last.has_ended() {
-        return Err(RestartRefusal::NotEnded { by: last.by.clone() });
+        return Err(RestartRefusal::NotEnded {
+            by: last.by.clone(),
+        });
     }
     // A command may install patches for a long time before it stops the process.
-    let command_runs = !last.in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false }).is_empty();
-    let wait = if command_runs { last.options.timeout.max(GOES_DOWN_WITHIN) } else { GOES_DOWN_WITHIN };
+    let command_runs = !last
+        .in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false })
+        .is_empty();
+    let wait = if command_runs {
+        last.options.timeout.max(GOES_DOWN_WITHIN)
+    } else {
+        GOES_DOWN_WITHIN
+    };
     match last.in_phase(RestartPhase::may_go_down).first() {
         Some(process) if context.log_time.since(last.last_record_at) < wait => {
             Err(RestartRefusal::CommandMayRun(*process))
@@ -88,7 +132,8 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     }
 }
 
-/// Returns the processes with these IDs, or all of them. Brokers that are down and have no replicas are retired.
+/// Returns the processes with these IDs, or all of them. Brokers that are down and have no replicas
+/// are retired.
 fn find_processes(
     context: &StepContext<'_>,
     wanted: Option<&BTreeSet<KafkaProcess>>,
@@ -97,30 +142,52 @@ fn find_processes(
     let (Some(current), Some(_)) = (&readings.topology, readings.controller) else {
         return Err(RequestRefusal::NoMetadata);
     };
-    let brokers = current.loads.iter().filter(|(id, load)| current.topology.is_active(**id) || 0 < load.replicas);
-    let controllers = readings.voters.keys().filter(|id| !current.topology.brokers.contains_key(&BrokerId(id.0)));
+    let brokers = current
+        .loads
+        .iter()
+        .filter(|(id, load)| current.topology.is_active(**id) || 0 < load.replicas);
+    let controllers = readings
+        .voters
+        .keys()
+        .filter(|id| !current.topology.brokers.contains_key(&BrokerId(id.0)));
     let known: BTreeSet<KafkaProcess> = brokers
         .map(|(id, _)| KafkaProcess::Broker(*id))
         .chain(controllers.copied().map(KafkaProcess::Controller))
         .collect();
-    let Some(wanted) = wanted else { return Ok(known) };
+    let Some(wanted) = wanted else {
+        return Ok(known);
+    };
     let find = |process: &KafkaProcess| {
-        let unknown = || RestartRefusal::UnknownProcess { process: *process, known: known.clone() };
-        known.iter().copied().find(|known| known.id() == process.id()).ok_or_else(|| RequestRefusal::Restart(unknown()))
+        let unknown = || RestartRefusal::UnknownProcess {
+            process: *process,
+            known: known.clone(),
+        };
+        known
+            .iter()
+            .copied()
+            .find(|known| known.id() == process.id())
+            .ok_or_else(|| RequestRefusal::Restart(unknown()))
     };
     wanted.iter().map(find).collect()
 }
 
 /// Returns whether nothing has happened since the sender decided on a step.
 fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep) -> bool {
-    let Some(restart) = context.state.restart.as_ref().filter(|restart| restart.last_record == seen) else {
+    let Some(restart) = context
+        .state
+        .restart
+        .as_ref()
+        .filter(|restart| restart.last_record == seen)
+    else {
         return false;
     };
     match step {
         RestartStep::Choose(_) | RestartStep::RunCommands(_) | RestartStep::Finish => {
             restart.status == RestartStatus::Running && surprise(context, restart).is_none()
         }
-        RestartStep::CommandSkipped(_) | RestartStep::CommandSucceeded(_) | RestartStep::Stop(_) => true,
+        RestartStep::CommandSkipped(_)
+        | RestartStep::CommandSucceeded(_)
+        | RestartStep::Stop(_) => true,
         // Only the nodes can see this.
         RestartStep::WentDown(_) | RestartStep::Returned(_) => false,
     }
@@ -128,12 +195,22 @@ fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep)
 
 /// Records that processes have gone down or are back, and stops the restart after a surprise.
 pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
-    let Some(restart) = round.step.state.restart.as_ref().filter(|restart| !restart.has_ended()) else { return };
+    let Some(restart) = round
+        .step
+        .state
+        .restart
+        .as_ref()
+        .filter(|restart| !restart.has_ended())
+    else {
+        return;
+    };
     let observe = |(process, phase): (&KafkaProcess, &RestartPhase)| match phase {
         RestartPhase::CommandEnded { went_down: true } if is_back(round, *process) => {
             Some(RestartStep::Returned(*process))
         }
-        _ if phase.may_go_down() && is_down(round, *process) => Some(RestartStep::WentDown(*process)),
+        _ if phase.may_go_down() && is_down(round, *process) => {
+            Some(RestartStep::WentDown(*process))
+        }
         _ => None,
     };
     let mut steps: Vec<RestartStep> = restart.processes.iter().filter_map(observe).collect();
@@ -141,14 +218,20 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
         steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
     }
     for step in steps {
-        let body = Body::Restart { event: RestartEvent::Step(step), by: Actor::Tanist, request: None };
+        let body = Body::Restart {
+            event: RestartEvent::Step(step),
+            by: Actor::Tanist,
+            request: None,
+        };
         round.records.write(IncidentRef::None, body);
     }
 }
 
 fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
     match process {
-        KafkaProcess::Broker(broker) => has_exited(broker, round.snapshot, &round.step.options.policy),
+        KafkaProcess::Broker(broker) => {
+            has_exited(broker, round.snapshot, &round.step.options.policy)
+        }
         KafkaProcess::Controller(controller) => !follows(round, controller),
     }
 }
@@ -166,7 +249,15 @@ fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
 }
 
 fn follows(round: &DecisionContext<'_, '_>, controller: ControllerId) -> bool {
-    let fetched_ago = round.step.observations.tracker.readings().voters.get(&controller).copied().flatten();
+    let fetched_ago = round
+        .step
+        .observations
+        .tracker
+        .readings()
+        .voters
+        .get(&controller)
+        .copied()
+        .flatten();
     fetched_ago.is_some_and(|ago| ago < CONTROLLER_DOWN_AFTER)
 }
 
@@ -177,25 +268,44 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     }
     let restarting = restart.in_phase(RestartPhase::is_restarting);
     for (id, incident) in &context.state.incidents {
-        let (broker, is_new) =
-            (incident.finding.broker, restart.last_record_at < context.state.failed_at(incident.finding.broker));
-        if is_new && incident.finding.kind.has_stopped() && !restarting.contains(&KafkaProcess::Broker(broker)) {
-            return Some(RestartStop::OtherBrokerDown { broker, incident: *id });
+        let (broker, is_new) = (
+            incident.finding.broker,
+            restart.last_record_at < context.state.failed_at(incident.finding.broker),
+        );
+        if is_new
+            && incident.finding.kind.has_stopped()
+            && !restarting.contains(&KafkaProcess::Broker(broker))
+        {
+            return Some(RestartStop::OtherBrokerDown {
+                broker,
+                incident: *id,
+            });
         }
     }
     if let Some(change) = failed_demotion(context.state, restart) {
         return Some(RestartStop::NotDemoted(change));
     }
-    let (waited, timeout) = (context.log_time.since(restart.last_record_at), restart.options.timeout);
-    match restart.in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false }).first() {
-        Some(process) if GOES_DOWN_WITHIN.min(timeout) <= waited => Some(RestartStop::NotRestarted(*process)),
+    let (waited, timeout) = (
+        context.log_time.since(restart.last_record_at),
+        restart.options.timeout,
+    );
+    match restart
+        .in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false })
+        .first()
+    {
+        Some(process) if GOES_DOWN_WITHIN.min(timeout) <= waited => {
+            Some(RestartStop::NotRestarted(*process))
+        }
         _ => (timeout <= waited).then_some(RestartStop::TimedOut),
     }
 }
 
 /// Returns the demotion of the chosen brokers if it has failed, has expired or was rejected.
 fn failed_demotion(state: &State, restart: &Restart) -> Option<ChangeId> {
-    let broker = restart.in_phase(|phase| phase == RestartPhase::Chosen).first()?.broker()?;
+    let broker = restart
+        .in_phase(|phase| phase == RestartPhase::Chosen)
+        .first()?
+        .broker()?;
     let (id, change) = state.changes.iter().rev().find(|(_, change)| {
         matches!(&change.plan.request, ChangeRequest::Demote { brokers, .. } if brokers.contains(&broker))
     })?;

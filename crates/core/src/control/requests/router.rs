@@ -1,4 +1,5 @@
-//! Decides who gets each request of a person and each message of another node. Real and simulated nodes use it.
+//! Decides who gets each request of a person and each message of another node. Real and simulated
+//! nodes use it.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +35,8 @@ pub enum Routed<C> {
 #[derive(Debug)]
 enum Requester<C> {
     Person(C),
-    /// A person whose request the leader has. If another node leads before the answer arrives, it gets the request too.
+    /// A person whose request the leader has. If another node leads before the answer arrives, it
+    /// gets the request too.
     Forwarded(C, OperatorRequest),
     Peer {
         node: NodeId,
@@ -53,17 +55,28 @@ pub struct Router<C> {
 
 impl<C> Default for Router<C> {
     fn default() -> Self {
-        Self { requesters: BTreeMap::new(), last_ticket: 0, has_new_leader: false }
+        Self {
+            requesters: BTreeMap::new(),
+            last_ticket: 0,
+            has_new_leader: false,
+        }
     }
 }
 
 impl<C> Router<C> {
-    /// Routes the request of a person. Only the leader carries out changes, and only its monitor has recent log ends.
+    /// Routes the request of a person. Only the leader carries out changes, and only its monitor
+    /// has recent log ends.
     pub fn request(&mut self, role: NodeRole, client: C, request: OperatorRequest) -> Routed<C> {
         match role {
             NodeRole::Follower { leader, .. } if request.body.rule().answered_by.needs_leader() => {
                 let ticket = self.new_ticket(Requester::Forwarded(client, request.clone()));
-                Routed::Send { to: leader, message: PeerMessage::Request { ticket, request: Box::new(request) } }
+                Routed::Send {
+                    to: leader,
+                    message: PeerMessage::Request {
+                        ticket,
+                        request: Box::new(request),
+                    },
+                }
             }
             NodeRole::Follower { .. } | NodeRole::Leader(_) | NodeRole::Leaderless(_) => {
                 self.ask_this_node(Requester::Person(client), request)
@@ -74,7 +87,10 @@ impl<C> Router<C> {
     /// Routes a message of another node. Returns nothing if the message needs no action.
     pub fn message(&mut self, from: NodeId, message: PeerMessage) -> Option<Routed<C>> {
         Some(match message {
-            PeerMessage::Report(report) => Routed::Event(Event::Reported { from, report: *report }),
+            PeerMessage::Report(report) => Routed::Event(Event::Reported {
+                from,
+                report: *report,
+            }),
             PeerMessage::Ping(broker) => Routed::Ping(broker),
             PeerMessage::Request { ticket, request } => {
                 self.ask_this_node(Requester::Peer { node: from, ticket }, *request)
@@ -84,13 +100,17 @@ impl<C> Router<C> {
         })
     }
 
-    /// Passes an answer to the person or the node that waits for it. Returns nothing if the answer has been sent already.
+    /// Passes an answer to the person or the node that waits for it. Returns nothing if the answer
+    /// has been sent already.
     pub fn answer(&mut self, ticket: u64, answer: Box<OperatorResponse>) -> Option<Routed<C>> {
         Some(match self.requesters.remove(&ticket)? {
-            Requester::Person(client) | Requester::Forwarded(client, _) => Routed::Answer { client, answer },
-            Requester::Peer { node, ticket } => {
-                Routed::Send { to: node, message: PeerMessage::Answer { ticket, answer } }
+            Requester::Person(client) | Requester::Forwarded(client, _) => {
+                Routed::Answer { client, answer }
             }
+            Requester::Peer { node, ticket } => Routed::Send {
+                to: node,
+                message: PeerMessage::Answer { ticket, answer },
+            },
         })
     }
 
@@ -98,19 +118,25 @@ impl<C> Router<C> {
         self.has_new_leader = !matches!(role, NodeRole::Leaderless(_));
     }
 
-    /// Call this after each committed record. Passes the requests that the last leader has not answered to the new one,
-    /// which accepts requests as soon as it has committed a record. They keep their IDs, so none is carried out twice.
+    /// Call this after each committed record. Passes the requests that the last leader has not
+    /// answered to the new one, which accepts requests as soon as it has committed a record. They
+    /// keep their IDs, so none is carried out twice.
     pub fn record_committed(&mut self, role: NodeRole) -> Vec<Routed<C>> {
         if !std::mem::take(&mut self.has_new_leader) {
             return Vec::new();
         }
-        let is_forwarded = |_: &u64, requester: &mut Requester<C>| matches!(requester, Requester::Forwarded(..));
+        let is_forwarded =
+            |_: &u64, requester: &mut Requester<C>| matches!(requester, Requester::Forwarded(..));
         let forwarded: Vec<_> = self.requesters.extract_if(.., is_forwarded).collect();
-        let requests = forwarded.into_iter().filter_map(|(_, requester)| match requester {
-            Requester::Forwarded(client, request) => Some((client, request)),
-            Requester::Person(_) | Requester::Peer { .. } => None,
-        });
-        requests.map(|(client, request)| self.request(role, client, request)).collect()
+        let requests = forwarded
+            .into_iter()
+            .filter_map(|(_, requester)| match requester {
+                Requester::Forwarded(client, request) => Some((client, request)),
+                Requester::Person(_) | Requester::Peer { .. } => None,
+            });
+        requests
+            .map(|(client, request)| self.request(role, client, request))
+            .collect()
     }
 
     /// Forgets the requests of people who have disconnected.
@@ -143,17 +169,30 @@ mod tests {
     use tanist_model::ids::{Person, RequestId, Term};
     use tanist_model::operator::RequestBody;
 
-    const FOLLOWS_N2: NodeRole = NodeRole::Follower { leader: NodeId(2), term: Term(1) };
-    const FOLLOWS_N3: NodeRole = NodeRole::Follower { leader: NodeId(3), term: Term(2) };
+    const FOLLOWS_N2: NodeRole = NodeRole::Follower {
+        leader: NodeId(2),
+        term: Term(1),
+    };
+    const FOLLOWS_N3: NodeRole = NodeRole::Follower {
+        leader: NodeId(3),
+        term: Term(2),
+    };
 
     fn request(body: RequestBody) -> OperatorRequest {
-        OperatorRequest { id: RequestId(7), by: Person("ann".to_owned()), body }
+        OperatorRequest {
+            id: RequestId(7),
+            by: Person("ann".to_owned()),
+            body,
+        }
     }
 
     /// Returns the node and the ticket of a forwarded request.
     fn forwarded(routed: &Routed<&str>) -> (NodeId, u64) {
         match routed {
-            Routed::Send { to, message: PeerMessage::Request { ticket, .. } } => (*to, *ticket),
+            Routed::Send {
+                to,
+                message: PeerMessage::Request { ticket, .. },
+            } => (*to, *ticket),
             other => panic!("{other:?}"),
         }
     }
@@ -163,15 +202,22 @@ mod tests {
         let mut router = Router::default();
         router.set_role(FOLLOWS_N2);
         assert!(router.record_committed(FOLLOWS_N2).is_empty());
-        let (leader, lost) = forwarded(&router.request(FOLLOWS_N2, "ann", request(RequestBody::Resume)));
+        let (leader, lost) =
+            forwarded(&router.request(FOLLOWS_N2, "ann", request(RequestBody::Resume)));
         assert_eq!(leader, NodeId(2));
         router.set_role(FOLLOWS_N3);
         let again = router.record_committed(FOLLOWS_N3);
         let (leader, ticket) = forwarded(&again[0]);
         assert_eq!((again.len(), leader), (1, NodeId(3)));
         let answer = Box::new(OperatorResponse::OutcomeUnknown);
-        assert!(router.answer(lost, answer.clone()).is_none(), "the old leader's answer comes too late");
-        assert!(matches!(router.answer(ticket, answer), Some(Routed::Answer { client: "ann", .. })));
+        assert!(
+            router.answer(lost, answer.clone()).is_none(),
+            "the old leader's answer comes too late"
+        );
+        assert!(matches!(
+            router.answer(ticket, answer),
+            Some(Routed::Answer { client: "ann", .. })
+        ));
     }
 
     #[test]
@@ -180,7 +226,11 @@ mod tests {
         let routed = router.request(FOLLOWS_N2, "ann", request(RequestBody::Status));
         assert!(matches!(routed, Routed::Event(Event::OperatorAsked { .. })));
         assert!(matches!(
-            router.request(NodeRole::Leader(Term(1)), "ann", request(RequestBody::Risks)),
+            router.request(
+                NodeRole::Leader(Term(1)),
+                "ann",
+                request(RequestBody::Risks)
+            ),
             Routed::AskMonitor { .. }
         ));
         router.forget(|client| *client == "ann");

@@ -17,8 +17,9 @@ use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::operator::impact::PartitionsAtRisk;
 use tanist_model::operator::view::{
-    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, PauseView,
-    PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView,
+    PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView,
+    UnavailableProbe,
 };
 use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
 use tanist_model::plan::{Plan, PlanDigest};
@@ -42,7 +43,11 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         cluster: state.cluster_id.clone(),
         leader,
         term,
-        quorum: if leader.is_some() { Quorum::Present } else { Quorum::Lost },
+        quorum: if leader.is_some() {
+            Quorum::Present
+        } else {
+            Quorum::Lost
+        },
         // The leader's settings apply. Before the first record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
         fast_failover: context.options.policy.act.fast_failover,
@@ -78,43 +83,75 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
 /// Returns the brokers in maintenance.
 pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
     // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
-    let is_active = |work: &Maintenance| context.log_time < work.until && context.now.wall_ms < work.until_wall_ms;
-    let active = context.state.maintenance.iter().filter(|(_, maintenance)| is_active(maintenance));
-    active.map(|(broker, maintenance)| (*broker, maintenance.clone())).collect()
+    let is_active = |work: &Maintenance| {
+        context.log_time < work.until && context.now.wall_ms < work.until_wall_ms
+    };
+    let active = context
+        .state
+        .maintenance
+        .iter()
+        .filter(|(_, maintenance)| is_active(maintenance));
+    active
+        .map(|(broker, maintenance)| (*broker, maintenance.clone()))
+        .collect()
 }
 
 /// Returns the data that this node lacks.
-fn missing(context: &StepContext<'_>, mut missing: BTreeSet<MissingData>, role: NodeRole) -> BTreeSet<MissingData> {
+fn missing(
+    context: &StepContext<'_>,
+    mut missing: BTreeSet<MissingData>,
+    role: NodeRole,
+) -> BTreeSet<MissingData> {
     if let NodeRole::Follower { .. } = role {
         // A node that does not lead reads log ends rarely, so old ones are normal.
         let known = &context.observations.tracker.readings().log_ends;
-        missing.retain(|data| !matches!(data, MissingData::LogEnds(broker) if known.contains_key(broker)));
+        missing.retain(
+            |data| !matches!(data, MissingData::LogEnds(broker) if known.contains_key(broker)),
+        );
     }
     missing
 }
 
 /// Returns which probes fail, and at which brokers.
-fn unavailable_probes(context: &StepContext<'_>, own: Option<&ReceivedReport>) -> BTreeSet<UnavailableProbe> {
+fn unavailable_probes(
+    context: &StepContext<'_>,
+    own: Option<&ReceivedReport>,
+) -> BTreeSet<UnavailableProbe> {
     let pings = own.into_iter().flat_map(|own| own.report.brokers.iter());
     let pings = pings.filter_map(|(broker, observation)| match observation.reachability {
-        Reachability::Unknown(error) if error != ProbeError::NotTried => {
-            Some(UnavailableProbe { error, probe: ProbeKind::Ping, broker: Some(*broker) })
-        }
+        Reachability::Unknown(error) if error != ProbeError::NotTried => Some(UnavailableProbe {
+            error,
+            probe: ProbeKind::Ping,
+            broker: Some(*broker),
+        }),
         _ => None,
     });
-    context.observations.tracker.readings().unavailable_probes().chain(pings).collect()
+    context
+        .observations
+        .tracker
+        .readings()
+        .unavailable_probes()
+        .chain(pings)
+        .collect()
 }
 
 fn pause_view(context: &StepContext<'_>) -> Option<PauseView> {
-    let file = context.observations.paused_by_file(context.state).map(|(node, file)| match file {
-        PauseFile::Unreadable => PauseView::FileUnreadable { node },
-        PauseFile::Present | PauseFile::Absent => PauseView::ByFile { node },
-    });
-    let operator = context.state.operator_pause.as_ref().map(|pause| PauseView::ByPerson {
-        by: pause.by.clone(),
-        reason: pause.reason.clone(),
-        since_wall_ms: pause.wall_ms,
-    });
+    let file = context
+        .observations
+        .paused_by_file(context.state)
+        .map(|(node, file)| match file {
+            PauseFile::Unreadable => PauseView::FileUnreadable { node },
+            PauseFile::Present | PauseFile::Absent => PauseView::ByFile { node },
+        });
+    let operator = context
+        .state
+        .operator_pause
+        .as_ref()
+        .map(|pause| PauseView::ByPerson {
+            by: pause.by.clone(),
+            reason: pause.reason.clone(),
+            since_wall_ms: pause.wall_ms,
+        });
     file.or(operator)
 }
 
@@ -122,7 +159,13 @@ fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
     let view = |id: &NodeId| {
         let received = context.observations.reports.get(id);
         let peer = received.map(|(_, peer)| peer);
-        let age = |at| if *id == context.options.me { Duration::ZERO } else { context.now.at.since(at) };
+        let age = |at| {
+            if *id == context.options.me {
+                Duration::ZERO
+            } else {
+                context.now.at.since(at)
+            }
+        };
         NodeView {
             id: *id,
             heard_ago: received.map(|(at, _)| age(*at)),
@@ -137,26 +180,45 @@ fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
 fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerView> {
     let mut views = observed_brokers(snapshot);
     for view in &mut views {
-        view.failed_log_dirs =
-            context.observations.tracker.readings().log_dirs.get(&view.id).map(|dirs| dirs.failed_dirs());
-        view.detection = context.observations.tracker.detection(view.id, context.now.at);
+        view.failed_log_dirs = context
+            .observations
+            .tracker
+            .readings()
+            .log_dirs
+            .get(&view.id)
+            .map(|dirs| dirs.failed_dirs());
+        view.detection = context
+            .observations
+            .tracker
+            .detection(view.id, context.now.at);
     }
     views
 }
 
-fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident, snapshot: &Snapshot) -> IncidentView {
+fn incident_view(
+    context: &StepContext<'_>,
+    id: IncidentId,
+    incident: &Incident,
+    snapshot: &Snapshot,
+) -> IncidentView {
     let (broker, recorded) = (incident.finding.broker, incident.finding.kind);
     let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
     // A broker that is back with another problem gets no failback yet.
-    let has_other_problem = kind != recorded && detect_broker(broker, snapshot, &context.options.policy).is_some();
-    let failback = if has_other_problem { None } else { failback_view(context, broker, snapshot) };
+    let has_other_problem =
+        kind != recorded && detect_broker(broker, snapshot, &context.options.policy).is_some();
+    let failback = if has_other_problem {
+        None
+    } else {
+        failback_view(context, broker, snapshot)
+    };
     IncidentView {
         id,
         kind,
         broker,
         open_for: snapshot.taken_at.since(context.state.failed_at(broker)),
         state: latest_action(context, id, incident),
-        failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(broker).is_empty(),
+        failed_over: incident.failed_over_after.is_some()
+            || !context.state.original_orders_of(broker).is_empty(),
         failback,
         lost_replicas: context
             .state
@@ -173,7 +235,11 @@ fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident,
 }
 
 /// Returns when leadership returns to a broker that a majority of the nodes can reach again.
-fn failback_view(context: &StepContext<'_>, broker: BrokerId, snapshot: &Snapshot) -> Option<FailbackView> {
+fn failback_view(
+    context: &StepContext<'_>,
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> Option<FailbackView> {
     if is_all_restored(&context.state.original_orders_of(broker), snapshot) {
         return None;
     }
@@ -181,57 +247,95 @@ fn failback_view(context: &StepContext<'_>, broker: BrokerId, snapshot: &Snapsho
     let stable_time = policy.act.failback_after;
     let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
     let eligibility = snapshot.may_lead(broker);
-    let awaits_approval =
-        context.state.pending_approvals.values().any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
+    let awaits_approval = context
+        .state
+        .pending_approvals
+        .values()
+        .any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
     let delay = if eligibility == Eligibility::AfterTrial && !awaits_approval {
         Some(FailbackDelay::NeedsTrial)
     } else if eligibility.is_suspected() {
         Some(FailbackDelay::NeedsPerson)
-    } else if context.state.has_lost_replicas_with(broker, &snapshot.topology) {
+    } else if context
+        .state
+        .has_lost_replicas_with(broker, &snapshot.topology)
+    {
         Some(FailbackDelay::LostReplicas)
     } else if keeps_pausing(broker, snapshot, policy) {
         Some(FailbackDelay::KeepsPausing)
     } else {
-        context.observations.tracker.was_late(broker).then_some(FailbackDelay::AnsweredLate)
+        context
+            .observations
+            .tracker
+            .was_late(broker)
+            .then_some(FailbackDelay::AnsweredLate)
     };
-    Some(FailbackView { stable_time, remaining, delay })
+    Some(FailbackView {
+        stable_time,
+        remaining,
+        delay,
+    })
 }
 
 /// Returns what Tanist last did or decided in an incident.
-fn latest_action(context: &StepContext<'_>, id: IncidentId, incident: &Incident) -> Option<IncidentState> {
-    let running = context.state.intents.iter().find(|(_, intent)| intent.incident == id);
+fn latest_action(
+    context: &StepContext<'_>,
+    id: IncidentId,
+    incident: &Incident,
+) -> Option<IncidentState> {
+    let running = context
+        .state
+        .intents
+        .iter()
+        .find(|(_, intent)| intent.incident == id);
     let pending = context.state.pending_plan_for(id);
     running
         .map(|(plan, _)| IncidentState::InFlight(*plan))
-        // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which explains nothing.
+        // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do,
+        // which explains nothing.
         .or_else(|| {
-            let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
+            let leads_nothing =
+                incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
             if leads_nothing && incident.last_plan.is_none() {
                 incident.would_act.map(IncidentState::WouldAct)
             } else {
                 None
             }
         })
-        // A decision to act removes the reason for not acting, so this reason is newer than the plans below.
+        // A decision to act removes the reason for not acting, so this reason is newer than the
+        // plans below.
         .or_else(|| incident.inaction.clone().map(IncidentState::NoAction))
         .or_else(|| pending.map(|(plan, _)| IncidentState::PendingApproval(*plan)))
         .or_else(|| {
-            incident.last_plan.and_then(|(plan, status)| Some(IncidentState::Executed { plan, status: status? }))
+            incident.last_plan.and_then(|(plan, status)| {
+                Some(IncidentState::Executed {
+                    plan,
+                    status: status?,
+                })
+            })
         })
         .or_else(|| incident.would_act.map(IncidentState::WouldAct))
 }
 
 fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSummary> {
-    let pending = context.state.pending_approvals.iter().map(|(digest, approval)| PlanSummary {
-        digest: *digest,
-        incident: approval.incident,
-        state: approval_state(approval, snapshot),
-    });
-    let intents = context.state.intents.iter().map(|(digest, intent)| PlanSummary {
-        digest: *digest,
-        incident: intent.incident,
-        state: PlanState::InFlight,
-    });
+    let pending = context
+        .state
+        .pending_approvals
+        .iter()
+        .map(|(digest, approval)| PlanSummary {
+            digest: *digest,
+            incident: approval.incident,
+            state: approval_state(approval, snapshot),
+        });
+    let intents = context
+        .state
+        .intents
+        .iter()
+        .map(|(digest, intent)| PlanSummary {
+            digest: *digest,
+            incident: intent.incident,
+            state: PlanState::InFlight,
+        });
     pending.chain(intents).collect()
 }
 
@@ -248,21 +352,43 @@ pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
         ruling: None,
         review: None,
     };
-    let pending = context.state.pending_approvals.iter().map(|(digest, pending)| {
-        view(digest, pending.incident, pending.record, approval_state(pending, &snapshot), &pending.plan)
-    });
+    let pending = context
+        .state
+        .pending_approvals
+        .iter()
+        .map(|(digest, pending)| {
+            view(
+                digest,
+                pending.incident,
+                pending.record,
+                approval_state(pending, &snapshot),
+                &pending.plan,
+            )
+        });
     let running = context.state.intents.iter();
-    let running =
-        running.map(|(digest, intent)| view(digest, intent.incident, intent.record, PlanState::InFlight, &intent.plan));
+    let running = running.map(|(digest, intent)| {
+        view(
+            digest,
+            intent.incident,
+            intent.record,
+            PlanState::InFlight,
+            &intent.plan,
+        )
+    });
     pending.chain(running).collect()
 }
 
 pub(crate) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
-    let mut found: Vec<PlanView> = plans(context).into_iter().filter(|view| prefix.matches(&view.digest)).collect();
+    let mut found: Vec<PlanView> = plans(context)
+        .into_iter()
+        .filter(|view| prefix.matches(&view.digest))
+        .collect();
     match found.len() {
         0 => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
         1 => OperatorResponse::Plan(Box::new(found.remove(0))),
-        _ => OperatorResponse::NotFound(NotFound::Ambiguous(found.iter().map(|view| view.digest).collect())),
+        _ => OperatorResponse::NotFound(NotFound::Ambiguous(
+            found.iter().map(|view| view.digest).collect(),
+        )),
     }
 }
 
@@ -278,7 +404,11 @@ fn approval_state(pending: &PendingApproval, snapshot: &Snapshot) -> PlanState {
 fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
     let partitions = plan.partitions_in_undo();
     let named = partitions.filter_map(|partition| {
-        snapshot.topology.topics.get(&partition.topic).map(|topic| (partition.topic, topic.name.clone()))
+        snapshot
+            .topology
+            .topics
+            .get(&partition.topic)
+            .map(|topic| (partition.topic, topic.name.clone()))
     });
     named.collect()
 }
@@ -286,7 +416,10 @@ fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
 /// Returns the parts in which two plans differ, as canonical JSON.
 pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference> {
     let text = |json: Result<Vec<u8>, CanonicalError>| {
-        json.map_or_else(|_| String::new(), |json| String::from_utf8_lossy(&json).into_owned())
+        json.map_or_else(
+            |_| String::new(),
+            |json| String::from_utf8_lossy(&json).into_owned(),
+        )
     };
     let texts = |plan: &Plan| {
         [
@@ -297,7 +430,16 @@ pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference>
         ]
     };
     let new = new.map_or_else(|| std::array::from_fn(|_| "no plan".to_owned()), texts);
-    let pairs = ["origin", "risk", "steps", "undo"].into_iter().zip(texts(old)).zip(new);
+    let pairs = ["origin", "risk", "steps", "undo"]
+        .into_iter()
+        .zip(texts(old))
+        .zip(new);
     let differences = pairs.filter(|((_, old), new)| old != new);
-    differences.map(|((part, old), new)| PlanDifference { part: part.to_owned(), old, new }).collect()
+    differences
+        .map(|((part, old), new)| PlanDifference {
+            part: part.to_owned(),
+            old,
+            new,
+        })
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! The only code that changes the record of a broker, and the replica orders that its failover has replaced.
+//! The only code that changes the record of a broker, and the replica orders that its failover has
+//! replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +25,31 @@ impl State {
 
     /// Returns the broker of an open incident.
     pub(in crate::control) fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
-        self.incidents.get(&incident).map(|incident| incident.finding.broker)
+        self.incidents
+            .get(&incident)
+            .map(|incident| incident.finding.broker)
     }
 
     /// Returns when a broker with an open incident last failed.
     pub(in crate::control) fn failed_at(&self, broker: BrokerId) -> LogTime {
-        self.outage(broker).map_or(self.last_record_at, |outage| outage.failed_at)
+        self.outage(broker)
+            .map_or(self.last_record_at, |outage| outage.failed_at)
     }
 
-    /// Returns the replica orders that the failback of a broker restores, with the partitions that share them.
+    /// Returns the replica orders that the failback of a broker restores, with the partitions that
+    /// share them.
     pub fn original_orders_of(&self, broker: BrokerId) -> Vec<OriginalAssignment> {
-        let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
-        for (partition, order) in self.original_orders.iter().filter(|(_, order)| order.is_restored_by(broker)) {
-            groups.entry((order.replicas.clone(), order.leader)).or_default().push(*partition);
+        let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> =
+            BTreeMap::new();
+        for (partition, order) in self
+            .original_orders
+            .iter()
+            .filter(|(_, order)| order.is_restored_by(broker))
+        {
+            groups
+                .entry((order.replicas.clone(), order.leader))
+                .or_default()
+                .push(*partition);
         }
 
         let groups = groups.into_iter();
@@ -50,8 +63,15 @@ impl State {
     }
 
     /// Returns whether partitions lack replicas that they had before the failover of a broker.
-    pub(in crate::control) fn has_lost_replicas_with(&self, broker: BrokerId, topology: &Topology) -> bool {
-        let mut orders = self.original_orders.iter().filter(|(_, order)| order.moved_for.contains(&broker));
+    pub(in crate::control) fn has_lost_replicas_with(
+        &self,
+        broker: BrokerId,
+        topology: &Topology,
+    ) -> bool {
+        let mut orders = self
+            .original_orders
+            .iter()
+            .filter(|(_, order)| order.moved_for.contains(&broker));
         orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
     }
 
@@ -62,10 +82,14 @@ impl State {
     }
 
     pub(super) fn reclassify_outage(&mut self, finding: &Finding, at: LogTime) {
-        let Some(record) = self.brokers.get_mut(&finding.broker) else { return };
+        let Some(record) = self.brokers.get_mut(&finding.broker) else {
+            return;
+        };
         suspect(record, finding, at);
 
-        let Some(outage) = &mut record.outage else { return };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
         // A broker that only lagged, for example, has answered until now.
         if !outage.cause.has_stopped() && finding.kind.has_stopped() {
             outage.failed_at = at;
@@ -79,7 +103,9 @@ impl State {
             !order.moved_for.is_empty()
         });
 
-        let Some(record) = self.brokers.get_mut(&broker) else { return };
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
         record.outage = None;
         record.isolation = None;
         match resolution {
@@ -90,8 +116,15 @@ impl State {
         }
     }
 
-    pub(super) fn apply_transition(&mut self, broker: BrokerId, transition: &Transition, at: LogTime) {
-        let Some(record) = self.brokers.get_mut(&broker) else { return };
+    pub(super) fn apply_transition(
+        &mut self,
+        broker: BrokerId,
+        transition: &Transition,
+        at: LogTime,
+    ) {
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
         match transition {
             Transition::Recovered => record.isolation = None,
             Transition::TrialFailed if record.suspicions.is_empty() => {
@@ -99,38 +132,57 @@ impl State {
             }
             Transition::TrialFailed | Transition::TrialAbandoned => {}
             Transition::Cleared(proof) => {
-                if *proof != Proof::FollowersCopied && record.suspicions.contains_key(&Suspicion::ClientsCutOff) {
+                if *proof != Proof::FollowersCopied
+                    && record.suspicions.contains_key(&Suspicion::ClientsCutOff)
+                {
                     record.stopped_writes_accepted_at = Some(at);
                 }
                 record.suspicions.clear();
             }
         }
 
-        let Some(outage) = &mut record.outage else { return };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
         outage.phase = match (&outage.phase, transition) {
             (Phase::OnTrial(trial), Transition::TrialFailed) => Phase::TrialFailed(trial.clone()),
             (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
             | (Phase::OnTrial(_), Transition::TrialAbandoned)
-            | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => Phase::Recovering,
+            | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
+                Phase::Recovering
+            }
             _ => return,
         };
     }
 
     /// A decision can have a newer finding than the outage.
     pub(super) fn note_finding_of(&mut self, decision: &Decision, at: LogTime) {
-        if let Some(finding) =
-            decision.finding.as_ref().filter(|finding| finding.votes.values().any(|vote| vote.gray_failure.is_some()))
-            && let Some(record) = self.brokers.get_mut(&finding.broker)
+        if let Some(finding) = decision.finding.as_ref().filter(|finding| {
+            finding
+                .votes
+                .values()
+                .any(|vote| vote.gray_failure.is_some())
+        }) && let Some(record) = self.brokers.get_mut(&finding.broker)
         {
             suspect(record, finding, at);
         }
     }
 
-    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft leader does not run
-    /// `isolate.command` a second time, and ends a trial that it has not begun.
-    pub(super) fn begin_plan(&mut self, broker: BrokerId, plan: &Plan, snapshot: &Snapshot, cool_down_until: LogTime) {
-        let Some(record) = self.brokers.get_mut(&broker) else { return };
-        let Some(outage) = &mut record.outage else { return };
+    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft
+    /// leader does not run `isolate.command` a second time, and ends a trial that it has not begun.
+    pub(super) fn begin_plan(
+        &mut self,
+        broker: BrokerId,
+        plan: &Plan,
+        snapshot: &Snapshot,
+        cool_down_until: LogTime,
+    ) {
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
         if plan.isolated_broker().is_some() {
             record.isolation = Some(Isolation::Started);
             outage.phase = Phase::Isolated;
@@ -139,7 +191,10 @@ impl State {
 
         if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
-            record.cool_down = Some(CoolDown { cause: kind, until: cool_down_until });
+            record.cool_down = Some(CoolDown {
+                cause: kind,
+                until: cool_down_until,
+            });
             self.remember_original_orders(broker, plan);
         } else if let Some(trial) = trial_of(plan, broker, snapshot) {
             outage.phase = Phase::OnTrial(trial);
@@ -147,44 +202,65 @@ impl State {
     }
 
     pub(super) fn end_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
-        let Some(record) = self.brokers.get_mut(&broker) else { return };
-        let Some(outage) = &mut record.outage else { return };
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
         if is_attempt(plan, outcome) {
             outage.attempts = outage.attempts.saturating_add(1);
         }
 
         let mut sent = BTreeSet::new();
         for step in &plan.steps {
-            let Some(result) = outcome.steps.iter().find(|result| result.step == step.number) else { continue };
+            let Some(result) = outcome
+                .steps
+                .iter()
+                .find(|result| result.step == step.number)
+            else {
+                continue;
+            };
             match &step.action {
                 Action::Isolate { .. } => record.isolation = isolation_after(&result.status),
-                Action::RemoveFromIsr { broker: removed, moves } if *removed == broker => {
+                Action::RemoveFromIsr {
+                    broker: removed,
+                    moves,
+                } if *removed == broker => {
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
                     outage.has_unanswered_failover |= result.status == StepStatus::Unanswered;
                     if let StepStatus::Done { applied, .. } = &result.status {
-                        outage.removed_from_isr = outage.removed_from_isr.iter().chain(applied.iter()).collect();
+                        outage.removed_from_isr = outage
+                            .removed_from_isr
+                            .iter()
+                            .chain(applied.iter())
+                            .collect();
                     }
                 }
                 _ => {}
             }
         }
-        let own_requests =
-            outcome.open_requests.iter().filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
+        let own_requests = outcome
+            .open_requests
+            .iter()
+            .filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
         record.open_requests.extend(own_requests.cloned());
 
         if let Phase::TrialFailed(trial) = &mut outage.phase
             && !returns_leadership(&plan.origin)
         {
-            trial.is_taken_back |= outcome.changed_something() && plan.partitions_in_undo().eq([trial.partition]);
+            trial.is_taken_back |=
+                outcome.changed_something() && plan.partitions_in_undo().eq([trial.partition]);
         }
 
-        // If the outcome is unknown, the original orders stay. The next failback finds out which are restored. They also stay
-        // while Tanist may still take back the partition of a trial.
+        // If the outcome is unknown, the original orders stay. The next failback finds out which
+        // are restored. They also stay while Tanist may still take back the partition of a trial.
         let is_on_trial = matches!(outage.phase, Phase::OnTrial(_) | Phase::TrialFailed(_));
         if returns_leadership(&plan.origin) && outcome.has_worked() && !is_on_trial {
             for step in &outcome.steps {
                 if let StepStatus::Done { applied, .. } = &step.status {
-                    self.original_orders.retain(|partition, _| !applied.contains(partition));
+                    self.original_orders
+                        .retain(|partition, _| !applied.contains(partition));
                 }
             }
         }
@@ -206,14 +282,23 @@ impl State {
     }
 
     fn remember_original_orders(&mut self, broker: BrokerId, plan: &Plan) {
-        for OriginalAssignment { partitions, replicas, leader } in
-            plan.undo.iter().filter(|order| order.replicas.contains(&broker))
+        for OriginalAssignment {
+            partitions,
+            replicas,
+            leader,
+        } in plan
+            .undo
+            .iter()
+            .filter(|order| order.replicas.contains(&broker))
         {
             for partition in partitions.iter() {
                 let known = self.original_orders.entry(partition).or_default();
-                // It is new, or somebody has moved the partition to other brokers since its last failover. If it has only lost
-                // replicas, they are added again.
-                if !replicas.iter().all(|replica| known.replicas.contains(replica)) {
+                // It is new, or somebody has moved the partition to other brokers since its last
+                // failover. If it has only lost replicas, they are added again.
+                if !replicas
+                    .iter()
+                    .all(|replica| known.replicas.contains(replica))
+                {
                     *known = OriginalPartitionOrder {
                         moved_for: BTreeSet::new(),
                         replicas: replicas.clone(),
@@ -227,10 +312,13 @@ impl State {
 }
 
 fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
-    record.suspicions.extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
+    record
+        .suspicions
+        .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
-/// Tanist's own undo takes a trial back or cancels a removal. The original orders are still to be restored.
+/// Tanist's own undo takes a trial back or cancels a removal. The original orders are still to be
+/// restored.
 pub(in crate::control) fn returns_leadership(origin: &Origin) -> bool {
     match origin {
         Origin::Failback { .. } => true,
@@ -252,18 +340,30 @@ fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
 
 fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial> {
     let moved = plan.steps.first()?.action.moves().first()?;
-    if !returns_leadership(&plan.origin) || moved.new_leader != broker || moved.leader == Some(broker) {
+    if !returns_leadership(&plan.origin)
+        || moved.new_leader != broker
+        || moved.leader == Some(broker)
+    {
         return None;
     }
     let partition = moved.partitions.iter().next()?;
 
-    // A partition with a rate of 1 may get no record during the trial. People who ask for the failback must not fail for that.
-    let rate_min = if matches!(plan.origin, Origin::Undo { .. }) { 2 } else { 1 };
-    let needs_copy =
-        snapshot.may_lead(broker).is_suspected() && write_rate(&partition, moved.leader, snapshot) >= rate_min;
+    // A partition with a rate of 1 may get no record during the trial. People who ask for the
+    // failback must not fail for that.
+    let rate_min = if matches!(plan.origin, Origin::Undo { .. }) {
+        2
+    } else {
+        1
+    };
+    let needs_copy = snapshot.may_lead(broker).is_suspected()
+        && write_rate(&partition, moved.leader, snapshot) >= rate_min;
 
     // After a failover by Kafka, the leader is not the first replica.
-    let followers = moved.old_replicas.iter().copied().filter(|replica| Some(*replica) != moved.leader);
+    let followers = moved
+        .old_replicas
+        .iter()
+        .copied()
+        .filter(|replica| Some(*replica) != moved.leader);
     Some(Trial {
         partition,
         replicas_before: moved.leader.into_iter().chain(followers).collect(),
@@ -277,6 +377,8 @@ fn isolation_after(status: &StepStatus) -> Option<Isolation> {
         StepStatus::NotSent(_) => None,
         StepStatus::Done { .. } => Some(Isolation::Done),
         StepStatus::Refused(_) => Some(Isolation::Failed),
-        StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => Some(Isolation::Started),
+        StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => {
+            Some(Isolation::Started)
+        }
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::decide::change::drains;
 use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
+    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus,
+    ChangeStep,
 };
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::plan::{Action, Plan};
@@ -17,7 +18,8 @@ use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
 use super::State;
 
-/// How long a change that was carried out is kept, so that people can undo it, and how many there are at most.
+/// How long a change that was carried out is kept, so that people can undo it, and how many there
+/// are at most.
 const CARRIED_OUT_KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 const CARRIED_OUT_MAX: usize = 500;
 
@@ -25,11 +27,12 @@ const CARRIED_OUT_MAX: usize = 500;
 const SUGGESTIONS_COUNT_FOR: Duration = Duration::from_hours(1);
 const SUGGESTIONS_MAX: usize = 20;
 
-/// How many of the other changes that have ended are kept. People only want to know what became of them.
+/// How many of the other changes that have ended are kept. People only want to know what became of
+/// them.
 const ENDED_CHANGES_MAX: usize = 30;
 
-/// How many partitions the plans of these changes concern together, and also those of drained brokers. Otherwise, the
-/// replicated state of a large cluster does not fit into a Raft snapshot.
+/// How many partitions the plans of these changes concern together, and also those of drained
+/// brokers. Otherwise, the replicated state of a large cluster does not fit into a Raft snapshot.
 const PLANNED_PARTITIONS_MAX: usize = 30_000;
 
 /// How many attempts in a row may fail before a change ends.
@@ -39,51 +42,83 @@ const FAILED_ATTEMPTS_MAX: u16 = 4;
 const CLEANUP_ATTEMPTS_MAX: u16 = 360;
 
 impl State {
-    /// Returns the changes that move partitions, in the order in which they do it. Only the first one runs.
+    /// Returns the changes that move partitions, in the order in which they do it. Only the first
+    /// one runs.
     pub(in crate::control) fn queue(&self) -> Vec<(ChangeId, &Change)> {
-        let moves = |(_, change): &(&ChangeId, &Change)| change.is_active() && 0 < change.plan.partition_count();
-        let mut queue: Vec<(ChangeId, &Change)> =
-            self.changes.iter().filter(moves).map(|(id, change)| (*id, change)).collect();
+        let moves = |(_, change): &(&ChangeId, &Change)| {
+            change.is_active() && 0 < change.plan.partition_count()
+        };
+        let mut queue: Vec<(ChangeId, &Change)> = self
+            .changes
+            .iter()
+            .filter(moves)
+            .map(|(id, change)| (*id, change))
+            .collect();
         queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
         queue
     }
 
     /// Returns the plans that will have been carried out when a new change moves partitions.
     pub(in crate::control) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
-        let running = self.queue().into_iter().filter(|(_, change)| change.status == ChangeStatus::Running);
-        running.map(|(_, change)| Arc::clone(&change.plan)).collect()
+        let running = self
+            .queue()
+            .into_iter()
+            .filter(|(_, change)| change.status == ChangeStatus::Running);
+        running
+            .map(|(_, change)| Arc::clone(&change.plan))
+            .collect()
     }
 
     /// Returns the plans of the changes that were carried out, or will be.
     pub(in crate::control) fn past_changes(&self) -> BTreeMap<ChangeId, Arc<ChangePlan>> {
-        let is_past = |change: &Change| 0 < change.steps_done || change.status == ChangeStatus::Running;
+        let is_past =
+            |change: &Change| 0 < change.steps_done || change.status == ChangeStatus::Running;
         let carried_out = self.changes.iter().filter(|(_, change)| is_past(change));
-        carried_out.map(|(id, change)| (*id, Arc::clone(&change.plan))).collect()
+        carried_out
+            .map(|(id, change)| (*id, Arc::clone(&change.plan)))
+            .collect()
     }
 
-    /// Returns the lost replicas that should return. A drain during the open incidents may have taken a broker's replicas away on
-    /// purpose. An earlier one cannot: the incidents remember only what the broker had afterwards.
-    pub(in crate::control) fn replicas_to_return(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
+    /// Returns the lost replicas that should return. A drain during the open incidents may have
+    /// taken a broker's replicas away on purpose. An earlier one cannot: the incidents remember
+    /// only what the broker had afterwards.
+    pub(in crate::control) fn replicas_to_return(
+        &self,
+        topology: &Topology,
+    ) -> BTreeMap<BrokerId, PartitionSet> {
         let mut lost = self.lost_replicas(topology);
-        let since = self.incidents.values().map(|incident| incident.opened_at).min();
+        let since = self
+            .incidents
+            .values()
+            .map(|incident| incident.opened_at)
+            .min();
         for (broker, drain) in drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))) {
-            if self.changes.get(&drain).is_some_and(|drain| drain.ended_at.is_none() || since <= drain.ended_at) {
+            if self
+                .changes
+                .get(&drain)
+                .is_some_and(|drain| drain.ended_at.is_none() || since <= drain.ended_at)
+            {
                 lost.remove(&broker);
             }
         }
         lost
     }
 
-    /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the audit log, and an
-    /// assistant in a loop would fill the disk.
+    /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the
+    /// audit log, and an assistant in a loop would fill the disk.
     pub(in crate::control) fn may_suggest(&self, now: LogTime) -> bool {
-        self.suggested_at.iter().filter(|at| now.since(**at) < SUGGESTIONS_COUNT_FOR).count() < SUGGESTIONS_MAX
+        self.suggested_at
+            .iter()
+            .filter(|at| now.since(**at) < SUGGESTIONS_COUNT_FOR)
+            .count()
+            < SUGGESTIONS_MAX
     }
 
     pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
         let is_done = |state: &Self| {
-            id.and_then(|id| state.changes.get(&id)).is_some_and(|change| change.status == ChangeStatus::Done)
+            id.and_then(|id| state.changes.get(&id))
+                .is_some_and(|change| change.status == ChangeStatus::Done)
         };
         let was_done = is_done(self);
         self.update_changes(record, change);
@@ -95,11 +130,22 @@ impl State {
         }
     }
 
-    /// Forgets the orders from before a failover of partitions that a finished change has moved to other brokers. If they
-    /// return to the same brokers one day, a failback must not take back what people have requested since.
+    /// Forgets the orders from before a failover of partitions that a finished change has moved to
+    /// other brokers. If they return to the same brokers one day, a failback must not take back
+    /// what people have requested since.
     fn forget_replaced_orders(&mut self, id: ChangeId) {
-        let Some(change) = self.changes.get(&id).filter(|change| change.status == ChangeStatus::Done) else { return };
-        for moved in change.plan.replica_changes().filter(|moved| !has_same_brokers(&moved.from, &moved.to)) {
+        let Some(change) = self
+            .changes
+            .get(&id)
+            .filter(|change| change.status == ChangeStatus::Done)
+        else {
+            return;
+        };
+        for moved in change
+            .plan
+            .replica_changes()
+            .filter(|moved| !has_same_brokers(&moved.from, &moved.to))
+        {
             let original = self.original_orders.get(&moved.partition);
             if original.is_some_and(|original| !has_same_brokers(&original.replicas, &moved.to)) {
                 self.original_orders.remove(&moved.partition);
@@ -119,12 +165,19 @@ impl State {
                 by_assistant,
                 reason,
             } => {
-                let mut change =
-                    Change::new(Arc::clone(plan), by.clone(), record.wall_ms, *approvals_needed, *expires_at);
-                (change.replaces, change.by_assistant, change.reason) = (*replaces, *by_assistant, reason.clone());
+                let mut change = Change::new(
+                    Arc::clone(plan),
+                    by.clone(),
+                    record.wall_ms,
+                    *approvals_needed,
+                    *expires_at,
+                );
+                (change.replaces, change.by_assistant, change.reason) =
+                    (*replaces, *by_assistant, reason.clone());
                 change.ended_at = change.has_ended().then_some(record.at);
                 if *by_assistant {
-                    self.suggested_at.retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
+                    self.suggested_at
+                        .retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
                     self.suggested_at.push_back(record.at);
                 }
                 // The index of this record is the ID.
@@ -139,7 +192,8 @@ impl State {
                 self.update_change(record, |change| {
                     change.approvals.insert(by.clone());
                     let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-                    if is_waiting && usize::from(change.approvals_needed) <= change.approvals.len() {
+                    if is_waiting && usize::from(change.approvals_needed) <= change.approvals.len()
+                    {
                         change.start();
                         change.ended_at = change.has_ended().then_some(record.at);
                         has_started = true;
@@ -150,10 +204,17 @@ impl State {
                 }
                 self.remember_request(by, *request);
             }
-            ChangeRecord::StatusChanged { status, by, request } => {
+            ChangeRecord::StatusChanged {
+                status,
+                by,
+                request,
+            } => {
                 self.update_change(record, |change| {
-                    if matches!(change.status, ChangeStatus::Paused { .. }) && *status == ChangeStatus::Running {
-                        // The pause has removed the throttle, so the change begins again. It skips what is done.
+                    if matches!(change.status, ChangeStatus::Paused { .. })
+                        && *status == ChangeStatus::Running
+                    {
+                        // The pause has removed the throttle, so the change begins again. It skips
+                        // what is done.
                         (change.steps_done, change.failed_attempts) = (0, 0);
                         change.throttle_bytes_per_s = None;
                     }
@@ -181,7 +242,8 @@ impl State {
             }
             ChangeRecord::Measured { effect } => {
                 self.update_change(record, |change| {
-                    (change.effect, change.measured_at) = (Some((**effect).clone()), Some(record.at));
+                    (change.effect, change.measured_at) =
+                        (Some((**effect).clone()), Some(record.at));
                 });
             }
         }
@@ -189,8 +251,16 @@ impl State {
 
     /// Uses the new value of a setting of Tanist, if the change is about one and has started.
     fn use_tanist_setting(&mut self, id: ChangeId, wall_ms: u64) {
-        let Some(change) = self.changes.get(&id).filter(|change| change.status == ChangeStatus::Done) else { return };
-        let Some((name, _, to)) = change.plan.tanist_setting() else { return };
+        let Some(change) = self
+            .changes
+            .get(&id)
+            .filter(|change| change.status == ChangeStatus::Done)
+        else {
+            return;
+        };
+        let Some((name, _, to)) = change.plan.tanist_setting() else {
+            return;
+        };
         let reason = match &change.plan.request {
             ChangeRequest::TanistSetting { reason, .. } => reason.clone(),
             _ => None,
@@ -209,7 +279,10 @@ impl State {
     }
 
     fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
-        if let Some(change) = record.incident.and_then(|id| self.changes.get_mut(&ChangeId(id))) {
+        if let Some(change) = record
+            .incident
+            .and_then(|id| self.changes.get_mut(&ChangeId(id)))
+        {
             update(change);
         }
     }
@@ -230,10 +303,16 @@ impl State {
         plan: &Plan,
         outcome: &Outcome,
     ) {
-        let Some(change) = self.changes.get_mut(&id) else { return };
+        let Some(change) = self.changes.get_mut(&id) else {
+            return;
+        };
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
-                let planned = change.plan.preview.throttle_bytes_per_s.unwrap_or(bytes_per_s);
+                let planned = change
+                    .plan
+                    .preview
+                    .throttle_bytes_per_s
+                    .unwrap_or(bytes_per_s);
                 let before = change.throttle_bytes_per_s.unwrap_or(planned);
                 // The leader tries again if this has failed. It is no reason to end the change.
                 let now = match outcome.status {
@@ -249,15 +328,22 @@ impl State {
                 if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
                     change.steps_done = change.steps_done.max(index.saturating_add(1));
                     // Otherwise, Tanist would add these replicas again after an incident.
-                    for moved in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
+                    for moved in change
+                        .plan
+                        .replica_changes()
+                        .filter(|moved| moved.to.len() < moved.from.len())
+                    {
                         let original = self.original_orders.get(&moved.partition);
-                        if original.is_some_and(|original| !has_same_brokers(&original.replicas, &moved.to)) {
+                        if original.is_some_and(|original| {
+                            !has_same_brokers(&original.replicas, &moved.to)
+                        }) {
                             self.original_orders.remove(&moved.partition);
                         }
                     }
                 }
                 // If the outcome is unknown, Kafka may have carried the step out.
-                change.needs_cleanup |= outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
+                change.needs_cleanup |=
+                    outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
             }
             ChangeStage::StopCopying => {}
             ChangeStage::Cleanup => {
@@ -272,7 +358,11 @@ impl State {
             return;
         }
         change.failed_attempts = change.failed_attempts.saturating_add(1);
-        let attempts_max = if stage == ChangeStage::Cleanup { CLEANUP_ATTEMPTS_MAX } else { FAILED_ATTEMPTS_MAX };
+        let attempts_max = if stage == ChangeStage::Cleanup {
+            CLEANUP_ATTEMPTS_MAX
+        } else {
+            FAILED_ATTEMPTS_MAX
+        };
         if change.failed_attempts < attempts_max {
             return;
         }
@@ -281,24 +371,42 @@ impl State {
             ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
                 let refusal = outcome.steps.iter().find_map(|step| match &step.status {
                     StepStatus::Refused(refusal) => Some(*refusal),
-                    StepStatus::Done { refused, .. } => refused.first().map(|(refusal, _)| *refusal),
+                    StepStatus::Done { refused, .. } => {
+                        refused.first().map(|(refusal, _)| *refusal)
+                    }
                     _ => None,
                 });
-                let kafka_message = outcome.steps.iter().find_map(|step| step.kafka_message.clone());
-                (change.status, change.ended_at) =
-                    (ChangeStatus::Failed { step: step.saturating_add(1), refusal, kafka_message }, Some(at));
+                let kafka_message = outcome
+                    .steps
+                    .iter()
+                    .find_map(|step| step.kafka_message.clone());
+                (change.status, change.ended_at) = (
+                    ChangeStatus::Failed {
+                        step: step.saturating_add(1),
+                        refusal,
+                        kafka_message,
+                    },
+                    Some(at),
+                );
             }
             // From now on, `tanist risks` reports the throttle.
-            ChangeStage::Cleanup => (change.needs_cleanup, change.rates_left_on) = (false, BTreeSet::new()),
+            ChangeStage::Cleanup => {
+                (change.needs_cleanup, change.rates_left_on) = (false, BTreeSet::new())
+            }
             ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
         }
     }
 
     fn forget_old_changes(&mut self) {
         // Without its drain, a drained broker would get replicas again.
-        let carried_out = self.changes.iter().filter(|(_, change)| 0 < change.steps_done);
+        let carried_out = self
+            .changes
+            .iter()
+            .filter(|(_, change)| 0 < change.steps_done);
         let drains: BTreeSet<ChangeId> =
-            drains(carried_out.map(|(id, change)| (*id, &change.plan))).into_values().collect();
+            drains(carried_out.map(|(id, change)| (*id, &change.plan)))
+                .into_values()
+                .collect();
         let mut drained_partitions = 0;
         let now = self.last_record_at;
         let (mut carried_out, mut others) = (Vec::new(), Vec::new());
@@ -307,9 +415,15 @@ impl State {
                 continue;
             }
             let partitions = change.plan.partition_count();
-            let is_recent = change.ended_at.is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);
+            let is_recent = change
+                .ended_at
+                .is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);
             if !drains.contains(id) {
-                let list = if change.has_begun() && is_recent { &mut carried_out } else { &mut others };
+                let list = if change.has_begun() && is_recent {
+                    &mut carried_out
+                } else {
+                    &mut others
+                };
                 list.push((*id, partitions));
             } else if drained_partitions + partitions <= PLANNED_PARTITIONS_MAX {
                 drained_partitions += partitions;
@@ -338,10 +452,16 @@ impl State {
     }
 }
 
-/// Notes that this plan has removed the throttle of a change, except from the brokers that it leaves out.
+/// Notes that this plan has removed the throttle of a change, except from the brokers that it
+/// leaves out.
 fn note_cleanup(change: &mut Change, plan: &Plan) {
     if std::mem::take(&mut change.needs_cleanup) {
-        change.rates_left_on = change.plan.finally.iter().flat_map(ChangeStep::configured_brokers).collect();
+        change.rates_left_on = change
+            .plan
+            .finally
+            .iter()
+            .flat_map(ChangeStep::configured_brokers)
+            .collect();
     }
     for step in &plan.steps {
         if let Action::Change(step) = &step.action {
@@ -362,30 +482,67 @@ mod tests {
 
     fn change(request: ChangeRequest, partitions: i32, status: ChangeStatus) -> Change {
         let moved = |number| ReplicaChange {
-            partition: PartitionId { topic: TopicId([7; 16]), number },
+            partition: PartitionId {
+                topic: TopicId([7; 16]),
+                number,
+            },
             from: [101, 102, 103].map(BrokerId).to_vec(),
             to: [104, 102, 103].map(BrokerId).to_vec(),
         };
-        let steps = vec![ChangeStep::Reassign { partitions: (0..partitions).map(moved).collect() }];
+        let steps = vec![ChangeStep::Reassign {
+            partitions: (0..partitions).map(moved).collect(),
+        }];
         let (preview, warnings) = (ChangePreview::default(), Vec::new());
-        let plan = ChangePlan { request, risk: Risk::Costly, steps, finally: None, preview, warnings };
-        let change = Change::new(Arc::new(plan), Person("ada".to_owned()).into(), 0, 1, LogTime::default());
+        let plan = ChangePlan {
+            request,
+            risk: Risk::Costly,
+            steps,
+            finally: None,
+            preview,
+            warnings,
+        };
+        let change = Change::new(
+            Arc::new(plan),
+            Person("ada".to_owned()).into(),
+            0,
+            1,
+            LogTime::default(),
+        );
         let ended_at = Some(LogTime::default());
-        Change { status, steps_done: 1, ended_at, ..change }
+        Change {
+            status,
+            steps_done: 1,
+            ended_at,
+            ..change
+        }
     }
 
     fn state_with(changes: impl IntoIterator<Item = Change>) -> State {
-        State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() }
+        State {
+            changes: (1..)
+                .map(|id| ChangeId(IncidentId(id)))
+                .zip(changes)
+                .collect(),
+            ..State::default()
+        }
     }
 
     fn reassign() -> ChangeRequest {
-        ChangeRequest::Reassign { replicas: BTreeMap::new() }
+        ChangeRequest::Reassign {
+            replicas: BTreeMap::new(),
+        }
     }
 
     #[test]
     fn change_that_was_carried_out_is_kept_for_30_days() {
-        let rejected = ChangeStatus::Rejected { by: Person("ada".to_owned()), reason: "too late".to_owned() };
-        let others = (0..100).map(|_| Change { steps_done: 0, ..change(reassign(), 1, rejected.clone()) });
+        let rejected = ChangeStatus::Rejected {
+            by: Person("ada".to_owned()),
+            reason: "too late".to_owned(),
+        };
+        let others = (0..100).map(|_| Change {
+            steps_done: 0,
+            ..change(reassign(), 1, rejected.clone())
+        });
         let changes = std::iter::once(change(reassign(), 1, ChangeStatus::Done)).chain(others);
         let mut state = state_with(changes);
         let mut first_after = |days: u64| {
@@ -398,7 +555,9 @@ mod tests {
 
     #[test]
     fn large_old_plans_are_forgotten() {
-        let drain = |broker| ChangeRequest::Drain { broker: BrokerId(broker) };
+        let drain = |broker| ChangeRequest::Drain {
+            broker: BrokerId(broker),
+        };
         let done = ChangeStatus::Done;
         let changes = [
             change(drain(1), 20_000, done.clone()),
@@ -410,9 +569,15 @@ mod tests {
         ];
         let mut state = state_with(changes);
         state.forget_old_changes();
-        let left: Vec<(u64, usize)> =
-            state.changes.iter().map(|(id, change)| (id.0.0, change.plan.partition_count())).collect();
-        assert_eq!(left, [(1, 0), (2, 10), (4, 20_000), (5, 20_000), (6, 20_000)]);
+        let left: Vec<(u64, usize)> = state
+            .changes
+            .iter()
+            .map(|(id, change)| (id.0.0, change.plan.partition_count()))
+            .collect();
+        assert_eq!(
+            left,
+            [(1, 0), (2, 10), (4, 20_000), (5, 20_000), (6, 20_000)]
+        );
         let bytes = state.encode_snapshot().unwrap().len();
         assert!(bytes < SNAPSHOT_BYTES_MAX / 2, "{bytes} bytes");
     }
@@ -420,9 +585,16 @@ mod tests {
     #[test]
     fn drain_is_forgotten_after_the_broker_is_returned() {
         let (broker, drain) = (BrokerId(1), |broker| ChangeRequest::Drain { broker });
-        let requests = [drain(broker), ChangeRequest::Return { broker }, drain(BrokerId(2))];
+        let requests = [
+            drain(broker),
+            ChangeRequest::Return { broker },
+            drain(BrokerId(2)),
+        ];
         let later = (0..CARRIED_OUT_MAX).map(|_| reassign());
-        let changes = requests.into_iter().chain(later).map(|request| change(request, 1, ChangeStatus::Done));
+        let changes = requests
+            .into_iter()
+            .chain(later)
+            .map(|request| change(request, 1, ChangeStatus::Done));
         let mut state = state_with(changes);
         state.forget_old_changes();
         let left: Vec<u64> = state.changes.keys().map(|id| id.0.0).take(2).collect();

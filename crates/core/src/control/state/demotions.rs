@@ -17,11 +17,17 @@ use super::State;
 
 impl State {
     /// Returns which brokers new plans have to spare.
-    pub(in crate::control) fn planned_work(&self, now: LogTime, topology: Option<&Topology>) -> PlannedWork {
+    pub(in crate::control) fn planned_work(
+        &self,
+        now: LogTime,
+        topology: Option<&Topology>,
+    ) -> PlannedWork {
         // If the preferred leader has failed, only its failback may give it the partition again.
         let awaits_failback = |id: &PartitionId, order: &[BrokerId]| {
             self.original_orders.contains_key(id)
-                && !order.first().is_some_and(|first| self.demotions.contains_key(first))
+                && !order
+                    .first()
+                    .is_some_and(|first| self.demotions.contains_key(first))
         };
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
@@ -32,11 +38,12 @@ impl State {
                 demoted.extend(brokers);
             }
         }
-        let lost_replicas = topology.map(|topology| self.replicas_to_return(topology)).unwrap_or_default();
-        let failed = self
-            .brokers
-            .iter()
-            .filter(|(_, record)| record.outage.is_some() && record.may_lead(now) != Eligibility::Yes);
+        let lost_replicas = topology
+            .map(|topology| self.replicas_to_return(topology))
+            .unwrap_or_default();
+        let failed = self.brokers.iter().filter(|(_, record)| {
+            record.outage.is_some() && record.may_lead(now) != Eligibility::Yes
+        });
         let recovering = failed.map(|(broker, _)| *broker).collect();
         PlannedWork {
             maintenance: self.active_maintenance(now),
@@ -47,10 +54,17 @@ impl State {
         }
     }
 
-    /// Notes that a change begins or is done. A broker is demoted from the first step on, and promoted after the last one.
+    /// Notes that a change begins or is done. A broker is demoted from the first step on, and
+    /// promoted after the last one.
     pub(super) fn update_demotions(&mut self, id: ChangeId, record: &Record) {
-        let Some(change) = self.changes.get(&id) else { return };
-        let (plan, by, is_done) = (Arc::clone(&change.plan), change.by.clone(), change.status == ChangeStatus::Done);
+        let Some(change) = self.changes.get(&id) else {
+            return;
+        };
+        let (plan, by, is_done) = (
+            Arc::clone(&change.plan),
+            change.by.clone(),
+            change.status == ChangeStatus::Done,
+        );
         match &plan.request {
             ChangeRequest::Demote { brokers, end } => {
                 let lasts = match end {
@@ -59,7 +73,11 @@ impl State {
                     DemotionEnd::AfterWork => Some(Duration::ZERO),
                 };
                 let until_wall_ms = lasts.map(|lasts| record.wall_ms.saturating_add(millis(lasts)));
-                let demotion = Demotion { by, until: lasts.map(|lasts| record.at.plus(lasts)), until_wall_ms };
+                let demotion = Demotion {
+                    by,
+                    until: lasts.map(|lasts| record.at.plus(lasts)),
+                    until_wall_ms,
+                };
                 for broker in brokers {
                     if *end != DemotionEnd::AfterWork || !self.demotions.contains_key(broker) {
                         self.demotions.insert(*broker, demotion.clone());
@@ -69,8 +87,8 @@ impl State {
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
             ChangeRequest::Promote { .. } => {}
-            // A promotion must not take back what somebody has requested since. But a failback that is still to come would
-            // leave the broker at the end for good.
+            // A promotion must not take back what somebody has requested since. But a failback that
+            // is still to come would leave the broker at the end for good.
             _ => {
                 for moved in moved_partitions(&plan) {
                     if !self.original_orders.contains_key(&moved.partition) {
@@ -81,11 +99,16 @@ impl State {
         }
     }
 
-    /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a demoted broker.
+    /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a
+    /// demoted broker.
     fn remember_orders(&mut self, plan: &ChangePlan) {
         let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
         let mut remember = |id: PartitionId, order: &[BrokerId]| {
-            if !self.orders_before_demotion.get(&id).is_some_and(|known| has_same_brokers(known, order)) {
+            if !self
+                .orders_before_demotion
+                .get(&id)
+                .is_some_and(|known| has_same_brokers(known, order))
+            {
                 self.orders_before_demotion.insert(id, order.to_vec());
             }
         };
@@ -97,11 +120,15 @@ impl State {
         }
         for moved in moved_partitions(plan) {
             let before_failover = self.original_orders.get(&moved.partition);
-            remember(moved.partition, before_failover.map_or(&moved.from, |original| &original.replicas));
+            remember(
+                moved.partition,
+                before_failover.map_or(&moved.from, |original| &original.replicas),
+            );
         }
     }
 
-    /// Forgets the demotions of these brokers. Later failbacks restore the replica orders from before.
+    /// Forgets the demotions of these brokers. Later failbacks restore the replica orders from
+    /// before.
     fn end_demotions(&mut self, brokers: &BTreeSet<BrokerId>) {
         self.demotions.retain(|broker, _| !brokers.contains(broker));
         let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
@@ -111,6 +138,7 @@ impl State {
                 original.replicas = with_demoted_last(order, is_demoted);
             }
         }
-        self.orders_before_demotion.retain(|_, order| order.iter().any(is_demoted));
+        self.orders_before_demotion
+            .retain(|_, order| order.iter().any(is_demoted));
     }
 }

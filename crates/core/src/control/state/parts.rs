@@ -9,7 +9,9 @@ use tanist_model::canonical_json::CanonicalError;
 use tanist_model::chain::chunk::ChunkError;
 
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
+use tanist_model::ids::{
+    Actor, BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term,
+};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::review::Review;
@@ -27,7 +29,8 @@ pub struct OperatorPause {
     pub wall_ms: u64,
 }
 
-/// An open incident: what people are told about a failure, and what they have said. `BrokerRecord` has the broker's state.
+/// An open incident: what people are told about a failure, and what they have said. `BrokerRecord`
+/// has the broker's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     /// The finding, as last classified.
@@ -46,11 +49,12 @@ pub struct Incident {
     pub failed_over_after: Option<Duration>,
     /// The last plan that ran, and how it ended. While it runs, there is no status.
     pub last_plan: Option<(PlanDigest, Option<OutcomeStatus>)>,
-    /// Whether that plan has failed. It has not if the cluster had only changed, so that Tanist decides anew.
+    /// Whether that plan has failed. It has not if the cluster had only changed, so that Tanist
+    /// decides anew.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_plan_failed: bool,
-    /// Whether a fast failover has removed replicas although Kafka answered it in time. This cluster then treats the request in
-    /// another way than the tested ones.
+    /// Whether a fast failover has removed replicas although Kafka answered it in time. This
+    /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed_replicas_at_once: bool,
     /// Whether its changes were undone.
@@ -61,7 +65,8 @@ pub struct Incident {
     pub would_act: Option<PlanDigest>,
     /// Why Tanist does not act, if that is the last decision.
     pub inaction: Option<Inaction>,
-    /// Whether the language model doubts one of its plans. A person then decides about the failback.
+    /// Whether the language model doubts one of its plans. A person then decides about the
+    /// failback.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub doubted: bool,
     /// The review according to which its failover breaks a house rule.
@@ -69,7 +74,8 @@ pub struct Incident {
     pub broken_rule: Option<Box<Review>>,
 }
 
-/// A closed incident whose alert has not ended yet. If the broker fails again, people get no new alert.
+/// A closed incident whose alert has not ended yet. If the broker fails again, people get no new
+/// alert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedIncident {
     /// The incident of the alert.
@@ -124,7 +130,8 @@ impl Incident {
         };
     }
 
-    /// Returns how often the broker has failed, by kind. A broker that somebody has shut down no longer keeps failing.
+    /// Returns how often the broker has failed, by kind. A broker that somebody has shut down no
+    /// longer keeps failing.
     pub fn failures(&self) -> BTreeMap<FindingKind, u16> {
         if self.counts_as == FindingKind::BrokerShutDown {
             return BTreeMap::new();
@@ -142,18 +149,30 @@ impl Incident {
 
     pub(super) fn note_outcome(&mut self, plan: &Plan, outcome: &Outcome) {
         self.last_plan = Some((outcome.plan, Some(outcome.status)));
-        self.has_plan_failed = outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
+        self.has_plan_failed =
+            outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
 
-        let was_in_time = outcome.open_requests.iter().all(|request| request.held_by.is_empty());
-        self.removed_replicas_at_once |=
-            was_in_time && outcome.steps.iter().any(|step| step.status.has_lost_replicas());
+        let was_in_time = outcome
+            .open_requests
+            .iter()
+            .all(|request| request.held_by.is_empty());
+        self.removed_replicas_at_once |= was_in_time
+            && outcome
+                .steps
+                .iter()
+                .any(|step| step.status.has_lost_replicas());
 
         match &plan.origin {
             // Kafka has given it partitions long after the failure began.
-            Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. }
-                if self.finding.partitions_led == 0 => {}
-            Origin::Finding { .. } if outcome.status == OutcomeStatus::Done && !outcome.was_all_left_out() => {
-                self.failed_over_after = self.failed_over_after.or_else(|| outcome.verified_after());
+            Origin::Finding {
+                kind: FindingKind::ClientListenerUnreachable,
+                ..
+            } if self.finding.partitions_led == 0 => {}
+            Origin::Finding { .. }
+                if outcome.status == OutcomeStatus::Done && !outcome.was_all_left_out() =>
+            {
+                self.failed_over_after =
+                    self.failed_over_after.or_else(|| outcome.verified_after());
             }
             Origin::Failback { .. } if outcome.has_worked() => self.restored = Restored::ByFailback,
             Origin::Undo { by, .. } if outcome.has_worked() && *by != Actor::Tanist => {
@@ -215,7 +234,8 @@ pub struct Intent {
 /// A partition's replica order from before Tanist changed it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct OriginalPartitionOrder {
-    /// The brokers whose failovers have changed it. It is kept until the last of their outages ends.
+    /// The brokers whose failovers have changed it. It is kept until the last of their outages
+    /// ends.
     pub moved_for: BTreeSet<BrokerId>,
     /// The replicas at that time.
     pub replicas: Vec<BrokerId>,
@@ -224,7 +244,8 @@ pub struct OriginalPartitionOrder {
 }
 
 impl OriginalPartitionOrder {
-    /// If the preferred leader has failed itself, only its own failback gives it the partition again.
+    /// If the preferred leader has failed itself, only its own failback gives it the partition
+    /// again.
     pub(super) fn is_restored_by(&self, broker: BrokerId) -> bool {
         match self.replicas.first() {
             Some(preferred) if self.moved_for.contains(preferred) => *preferred == broker,
@@ -240,14 +261,20 @@ pub enum UnappliedEntry {
     #[error("entry {0} does not continue the current record")]
     UnexpectedChunk(RaftIndex, #[source] ChunkError),
     /// Its bytes are not a canonical record.
-    #[error("entry {0} is not a record that this node can read: run the same release of Tanist on all nodes")]
+    #[error(
+        "entry {0} is not a record that this node can read: run the same release of Tanist on \
+         all nodes"
+    )]
     Unreadable(RaftIndex, #[source] CanonicalError),
     /// A later version of Tanist wrote it. This node must stop.
-    #[error("entry {0} has a record of version {1}, but this node reads only up to {RECORD_VERSION}: upgrade Tanist")]
+    #[error(
+        "entry {0} has a record of version {1}, but this node reads only up to {RECORD_VERSION}: \
+         upgrade Tanist"
+    )]
     UnsupportedVersion(RaftIndex, u16),
     #[error(
-        "entry {0} has a record of version {1}, which this release no longer reads: export the audit log with the release that \
-         wrote it, and start all nodes with empty data folders"
+        "entry {0} has a record of version {1}, which this release no longer reads: export the \
+         audit log with the release that wrote it, and start all nodes with empty data folders"
     )]
     OutdatedVersion(RaftIndex, u16),
 }

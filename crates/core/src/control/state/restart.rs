@@ -10,20 +10,30 @@ use super::State;
 
 impl State {
     pub(super) fn apply_restart(&mut self, record: &Record, event: &RestartEvent, by: &Actor) {
-        if let RestartEvent::Began { call, processes, options } = event {
+        if let RestartEvent::Began {
+            call,
+            processes,
+            options,
+        } = event
+        {
             self.restart = Some(Restart {
                 by: by.clone(),
                 call: *call,
                 options: *options,
                 status: RestartStatus::Running,
-                processes: processes.iter().map(|process| (*process, RestartPhase::Waiting)).collect(),
+                processes: processes
+                    .iter()
+                    .map(|process| (*process, RestartPhase::Waiting))
+                    .collect(),
                 last_record: self.head.index,
                 last_record_at: record.at,
                 began_wall_ms: record.wall_ms,
                 last_record_wall_ms: record.wall_ms,
             });
         }
-        let Some(restart) = &mut self.restart else { return };
+        let Some(restart) = &mut self.restart else {
+            return;
+        };
         (restart.last_record, restart.last_record_at) = (self.head.index, record.at);
         restart.last_record_wall_ms = record.wall_ms;
         match event {
@@ -32,7 +42,8 @@ impl State {
                 (restart.by, restart.call, restart.options) = (by.clone(), *call, *options);
                 restart.status = RestartStatus::Running;
                 forget_choice(restart);
-                // The new call never learns how the commands of the old one end. Only the processes can show it.
+                // The new call never learns how the commands of the old one end. Only the processes
+                // can show it.
                 restart.processes.values_mut().for_each(end_command);
             }
             RestartEvent::Cancelled => restart.status = RestartStatus::Cancelled,
@@ -45,17 +56,26 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
     match step {
         RestartStep::Choose(processes) => {
             forget_choice(restart);
-            processes.iter().for_each(|process| set_phase(restart, process, RestartPhase::Chosen));
+            processes
+                .iter()
+                .for_each(|process| set_phase(restart, process, RestartPhase::Chosen));
         }
         RestartStep::RunCommands(processes) => {
             let phase = RestartPhase::CommandRuns { went_down: false };
-            processes.iter().for_each(|process| set_phase(restart, process, phase));
+            processes
+                .iter()
+                .for_each(|process| set_phase(restart, process, phase));
         }
         RestartStep::CommandSkipped(process) => set_phase(restart, process, RestartPhase::Waiting),
-        RestartStep::CommandSucceeded(process) => restart.processes.get_mut(process).into_iter().for_each(end_command),
+        RestartStep::CommandSucceeded(process) => restart
+            .processes
+            .get_mut(process)
+            .into_iter()
+            .for_each(end_command),
         RestartStep::WentDown(process) => {
-            if let Some(RestartPhase::CommandRuns { went_down } | RestartPhase::CommandEnded { went_down }) =
-                restart.processes.get_mut(process)
+            if let Some(
+                RestartPhase::CommandRuns { went_down } | RestartPhase::CommandEnded { went_down },
+            ) = restart.processes.get_mut(process)
             {
                 *went_down = true;
             }
@@ -63,7 +83,9 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
         RestartStep::Returned(process) => set_phase(restart, process, RestartPhase::Restarted),
         RestartStep::Stop(why) => {
             forget_choice(restart);
-            if let RestartStop::CommandFailed { process, .. } | RestartStop::NotRestarted(process) = why {
+            if let RestartStop::CommandFailed { process, .. } | RestartStop::NotRestarted(process) =
+                why
+            {
                 set_phase(restart, process, RestartPhase::Waiting);
             }
             // The first surprise explains most.
@@ -76,7 +98,10 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
 }
 
 fn set_phase(restart: &mut Restart, process: &KafkaProcess, phase: RestartPhase) {
-    restart.processes.entry(*process).and_modify(|known| *known = phase);
+    restart
+        .processes
+        .entry(*process)
+        .and_modify(|known| *known = phase);
 }
 
 fn end_command(phase: &mut RestartPhase) {
@@ -87,7 +112,11 @@ fn end_command(phase: &mut RestartPhase) {
 
 /// Lets the chosen processes wait again. Their brokers then get their leadership back.
 fn forget_choice(restart: &mut Restart) {
-    for phase in restart.processes.values_mut().filter(|phase| **phase == RestartPhase::Chosen) {
+    for phase in restart
+        .processes
+        .values_mut()
+        .filter(|phase| **phase == RestartPhase::Chosen)
+    {
         *phase = RestartPhase::Waiting;
     }
 }

@@ -41,13 +41,33 @@ fn problem_raises_an_alert_if_it_lasts() {
         assert_eq!(active(&world).join("; "), expected, "{peers}");
     };
     let doubting = "n2 local-health 8\nn3 local-health 8\n";
-    check(doubting, 15, 25, "Ticket inc-4: the Tanist nodes cannot judge b1, b2 and b3");
+    check(
+        doubting,
+        15,
+        25,
+        "Ticket inc-4: the Tanist nodes cannot judge b1, b2 and b3",
+    );
     let denied = "n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n";
-    check(denied, 8, 15, "Ticket inc-4: the Tanist nodes cannot judge b1");
+    check(
+        denied,
+        8,
+        15,
+        "Ticket inc-4: the Tanist nodes cannot judge b1",
+    );
     let split = "n2 sees b1 timed-out 4s sent 5s\n";
-    check(split, 8, 15, "Ticket inc-4: the Tanist nodes disagree about b1");
+    check(
+        split,
+        8,
+        15,
+        "Ticket inc-4: the Tanist nodes disagree about b1",
+    );
     let behind = "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n";
-    check(behind, 8, 15, "Ticket inc-4: 6 partitions refuse acks=all writes: b1 lags in the metadata log");
+    check(
+        behind,
+        8,
+        15,
+        "Ticket inc-4: 6 partitions refuse acks=all writes: b1 lags in the metadata log",
+    );
 }
 
 #[test]
@@ -58,12 +78,26 @@ fn failing_new_connections_page_if_no_broker_accepts_any() {
         world.commit_for_seconds(15);
         active(&world).join("; ")
     };
-    assert_eq!(title_for("n2 cannot-connect b1\n"), "", "one node alone may be the reason");
+    assert_eq!(
+        title_for("n2 cannot-connect b1\n"),
+        "",
+        "one node alone may be the reason"
+    );
     let one = "n2 cannot-connect b1\nn3 cannot-connect b1\n";
-    assert_eq!(title_for(one), "Ticket connections: new connections to b1 fail");
-    let all = "n2 cannot-connect b1\nn3 cannot-connect b1\nn2 cannot-connect b2\nn3 cannot-connect b2\n\
-        n2 cannot-connect b3\nn3 cannot-connect b3\n";
-    assert_eq!(title_for(all), "Page connections: new connections to all brokers fail");
+    assert_eq!(
+        title_for(one),
+        "Ticket connections: new connections to b1 fail"
+    );
+    let all = "n2 cannot-connect b1\n\
+               n3 cannot-connect b1\n\
+               n2 cannot-connect b2\n\
+               n3 cannot-connect b2\n\
+               n2 cannot-connect b3\n\
+               n3 cannot-connect b3\n";
+    assert_eq!(
+        title_for(all),
+        "Page connections: new connections to all brokers fail"
+    );
 }
 
 #[test]
@@ -74,7 +108,10 @@ fn repeated_pauses_raise_a_ticket() {
     assert_eq!(active(&world), [""; 0]);
     world.peers_say("n2 pauses b1 3\nn3 pauses b1 4\n");
     world.commit_for_seconds(1);
-    assert_eq!(active(&world), ["Ticket pauses-b1: b1 keeps pausing for seconds"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket pauses-b1: b1 keeps pausing for seconds"]
+    );
 }
 
 #[test]
@@ -84,7 +121,10 @@ fn slow_answers_raise_a_ticket_with_the_delay() {
     world.commit_for_seconds(55);
     assert_eq!(active(&world), [""; 0]);
     world.commit_for_seconds(10);
-    assert_eq!(active(&world), ["Ticket slow-answers: requests to b1 take about 1 s"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket slow-answers: requests to b1 take about 1 s"]
+    );
 }
 
 #[test]
@@ -99,7 +139,10 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
         (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
     }
     world.commit_for_seconds(15);
-    assert_eq!(active(&world), ["Page inc-4: 6 partitions refuse acks=all writes: b1 and b3 lag in the metadata log"]);
+    assert_eq!(
+        active(&world),
+        ["Page inc-4: 6 partitions refuse acks=all writes: b1 and b3 lag in the metadata log"]
+    );
 }
 
 #[test]
@@ -115,16 +158,27 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
     let known = "Information inc-4: b1 has crashed, and other brokers have taken over";
     assert_eq!(active(&world), [cause, known]);
     // The last broker dies, so no broker leads these partitions any more.
-    world.topology.partitions.values_mut().for_each(|partition| partition.leader = None);
+    world
+        .topology
+        .partitions
+        .values_mut()
+        .for_each(|partition| partition.leader = None);
     world.live(Duration::from_secs(15));
-    assert!(active(&world).contains(&"Information inc-4: b1 has crashed".to_owned()), "{:?}", active(&world));
+    assert!(
+        active(&world).contains(&"Information inc-4: b1 has crashed".to_owned()),
+        "{:?}",
+        active(&world)
+    );
 }
 
 #[test]
 fn refused_logins_of_several_nodes_raise_one_ticket() {
     let mut world = auto();
     let reason = "Cannot log in to the brokers: correct the password.";
-    let refused = LoginProblems { failures: vec![reason.to_owned()], ..LoginProblems::default() };
+    let refused = LoginProblems {
+        failures: vec![reason.to_owned()],
+        ..LoginProblems::default()
+    };
     world.event(Event::LoginProblems(refused.clone()));
     world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
     // No node can judge the broker, and the login is the reason.
@@ -132,9 +186,16 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     world.commit_for_seconds(8);
     assert_eq!(active(&world), [""; 0]);
     world.commit_for_seconds(15);
-    assert_eq!(active(&world), ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]
+    );
     let details = &world.controller.state().alerts["login"].details;
-    assert_eq!(details.iter().filter(|detail| *detail == reason).count(), 1, "{details:?}");
+    assert_eq!(
+        details.iter().filter(|detail| *detail == reason).count(),
+        1,
+        "{details:?}"
+    );
     world.event(Event::LoginProblems(LoginProblems::default()));
     world.login_problems.clear();
     world.peers_say("");
@@ -148,7 +209,10 @@ fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
     let text = AlertText::new("the consumer group billing has stopped", Vec::new());
     world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
     world.commit_for_seconds(2);
-    assert_eq!(active(&world), ["Ticket groups-stopped: the consumer group billing has stopped"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket groups-stopped: the consumer group billing has stopped"]
+    );
     world.event(Event::GroupAlerts([].into()));
     world.commit_for_seconds(70);
     assert_eq!(active(&world), [""; 0]);
@@ -164,7 +228,10 @@ fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
     world.event(Event::GroupAlerts([].into()));
     world.event(Event::Role(NodeRole::Leader(Term(5))));
     world.live(Duration::from_mins(5));
-    assert_eq!(active(&world), ["Ticket groups-stopped: billing has stopped"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket groups-stopped: billing has stopped"]
+    );
     world.live(Duration::from_mins(7));
     assert_eq!(active(&world), [""; 0]);
 }
@@ -173,21 +240,33 @@ fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
 fn certificate_that_expires_soon_raises_a_ticket() {
     let mut world = auto();
     let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";
-    let expiring = LoginProblems { expiring_certificates: vec![text.to_owned()], ..LoginProblems::default() };
+    let expiring = LoginProblems {
+        expiring_certificates: vec![text.to_owned()],
+        ..LoginProblems::default()
+    };
     world.login_problems.insert(NodeId(3), expiring);
     world.commit_for_seconds(15);
     let title = "a certificate expires soon, and n3 cannot connect then";
     assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
-    assert_eq!(world.controller.state().alerts["certificates"].details, [text]);
+    assert_eq!(
+        world.controller.state().alerts["certificates"].details,
+        [text]
+    );
 }
 
 #[test]
 fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
     let mut world = auto();
-    world.event(Event::LoginProblems(LoginProblems { lacks_rights: true, ..LoginProblems::default() }));
+    world.event(Event::LoginProblems(LoginProblems {
+        lacks_rights: true,
+        ..LoginProblems::default()
+    }));
     // Meanwhile, the leader tries to hand over to another node.
     world.commit_for_seconds(15);
-    assert_eq!(active(&world), ["Ticket rights: Kafka refuses changes from n1"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket rights: Kafka refuses changes from n1"]
+    );
 }
 
 #[test]
@@ -196,7 +275,10 @@ fn unregistered_broker_raises_a_ticket() {
     world.topology.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
     world.report_topology();
     world.commit_for_seconds(15);
-    assert_eq!(active(&world), ["Ticket inc-4: b3 runs but is not registered with Kafka"]);
+    assert_eq!(
+        active(&world),
+        ["Ticket inc-4: b3 runs but is not registered with Kafka"]
+    );
 }
 
 #[test]
@@ -206,11 +288,20 @@ fn paused_tanist_pages_if_clients_notice_a_failure() {
     world.kill_and_commit();
     world.peers_say(GONE);
     world.commit_for_seconds(7);
-    assert_eq!(active(&world), ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
+    assert_eq!(
+        active(&world),
+        ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]
+    );
     world.commit_for_seconds(10);
-    assert_eq!(active(&world), ["Page inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
+    assert_eq!(
+        active(&world),
+        ["Page inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]
+    );
     let details = &world.controller.state().alerts["inc-5"].details;
-    assert_eq!(details.first().map(String::as_str), Some("Tanist does not act: Tanist is paused."));
+    assert_eq!(
+        details.first().map(String::as_str),
+        Some("Tanist does not act: Tanist is paused.")
+    );
 }
 
 #[test]
@@ -228,16 +319,31 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
         partition.isr.remove(&VICTIM);
     }
     world.live(Duration::from_mins(3));
-    assert_eq!(active(&world), ["Information inc-4: b1 is back, but not all of its replicas are in sync yet"]);
+    assert_eq!(
+        active(&world),
+        ["Information inc-4: b1 is back, but not all of its replicas are in sync yet"]
+    );
     for partition in world.topology.partitions.values_mut() {
         partition.isr.insert(VICTIM);
     }
     world.live(Duration::from_mins(3));
     assert_eq!(active(&world), [""; 0]);
     let history = history(&world);
-    assert_eq!(history.first(), Some(&format!("Information inc-4: {down}")), "{history:?}");
-    assert_eq!(history.last().map(String::as_str), Some("inc-4 ended"), "{history:?}");
-    assert_eq!(history.iter().filter(|line| line.contains("ended")).count(), 1, "{history:?}");
+    assert_eq!(
+        history.first(),
+        Some(&format!("Information inc-4: {down}")),
+        "{history:?}"
+    );
+    assert_eq!(
+        history.last().map(String::as_str),
+        Some("inc-4 ended"),
+        "{history:?}"
+    );
+    assert_eq!(
+        history.iter().filter(|line| line.contains("ended")).count(),
+        1,
+        "{history:?}"
+    );
 }
 
 #[test]
@@ -254,8 +360,8 @@ fn alert_is_logged_by_followers_but_not_during_replay() {
         assert_eq!(world.kinds().last(), Some(&"alert"));
         world.warned
     };
-    let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt it. Check the disk of n3. \
-                This alert ends after a day.";
+    let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt it. \
+                Check the disk of n3. This alert ends after a day.";
     assert_eq!(warned_as(FOLLOWER), [line]);
     assert_eq!(warned_as(NodeRole::Leaderless(Term(4))), [""; 0]);
 }
@@ -267,7 +373,13 @@ fn leader_publishes_each_change_of_its_alerts_once() {
     assert_eq!(world.notified, [Some(vec![])]);
     world.peers_say("n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n");
     world.live(Duration::from_secs(30));
-    let keys: Vec<_> = world.notified.iter().flatten().flatten().map(|alert| alert.key.as_str()).collect();
+    let keys: Vec<_> = world
+        .notified
+        .iter()
+        .flatten()
+        .flatten()
+        .map(|alert| alert.key.as_str())
+        .collect();
     assert_eq!((world.notified.len(), keys.len()), (2, 1), "{keys:?}");
 }
 
@@ -287,7 +399,11 @@ fn node_with_the_lowest_id_sends_alerts_without_a_majority() {
     world.silent.insert(NodeId(3));
     world.event(Event::Role(NodeRole::Leaderless(Term(4))));
     world.pass(Duration::from_secs(4));
-    assert_eq!(world.notified, [Some(vec![]), None], "an election takes less than this");
+    assert_eq!(
+        world.notified,
+        [Some(vec![]), None],
+        "an election takes less than this"
+    );
     world.pass(Duration::from_secs(2));
     assert_eq!(world.notified, [Some(vec![]), None, Some(vec![])]);
 }

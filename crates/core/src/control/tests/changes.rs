@@ -1,4 +1,5 @@
-//! Requested changes: how they are planned outside of the controller, and what Tanist measures afterwards.
+//! Requested changes: how they are planned outside of the controller, and what Tanist measures
+//! afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::chunk::to_entries;
 use tanist_model::change::effect::{ChangeEffect, Worsening};
 use tanist_model::change::{
-    BalanceGoal, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRecord, ChangeRefusal, ChangeRequest,
-    ChangeStatus, ChangeStep, ReplicaChange,
+    BalanceGoal, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRecord, ChangeRefusal,
+    ChangeRequest, ChangeStatus, ChangeStep, ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, Digest, NodeId, Person, RequestId};
 use tanist_model::notification::AlertLevel;
@@ -37,7 +38,9 @@ impl World {
     /// Returns the status of the only change.
     pub(super) fn change(&self) -> (ChangeId, ChangeStatus) {
         let changes: Vec<_> = self.controller.state().changes.iter().collect();
-        let [(id, change)] = changes[..] else { panic!("{changes:?}") };
+        let [(id, change)] = changes[..] else {
+            panic!("{changes:?}")
+        };
         (*id, change.status.clone())
     }
 
@@ -48,19 +51,34 @@ impl World {
         self.report_topology();
     }
 
-    /// Reads the log directories of all brokers while producers write this to their leaders, in MB/s.
+    /// Reads the log directories of all brokers while producers write this to their leaders, in
+    /// MB/s.
     fn set_traffic(&mut self, traffic: [u64; 3]) {
         // Logs only grow.
         let start = self.now().at.0 * 100;
         for seconds in [0, 2] {
             for (broker, traffic) in (1..).map(BrokerId).zip(traffic) {
-                let led =
-                    self.topology.partitions.values().filter(|partition| partition.leader == Some(broker)).count();
+                let led = self
+                    .topology
+                    .partitions
+                    .values()
+                    .filter(|partition| partition.leader == Some(broker))
+                    .count();
                 let size = start + seconds * traffic * 1_000_000 / u64::try_from(led).unwrap();
-                let replica_bytes = self.topology.partitions.keys().map(|id| (*id, size)).collect();
+                let replica_bytes = self
+                    .topology
+                    .partitions
+                    .keys()
+                    .map(|id| (*id, size))
+                    .collect();
                 let sent_at = self.now().at;
-                let reading =
-                    LogDirsReading { broker, sent_at, dirs: Vec::new(), replica_dirs: [].into(), replica_bytes };
+                let reading = LogDirsReading {
+                    broker,
+                    sent_at,
+                    dirs: Vec::new(),
+                    replica_dirs: [].into(),
+                    replica_bytes,
+                };
                 self.fact(Fact::LogDirs(reading));
             }
             self.pass(Duration::from_secs(2 - seconds));
@@ -79,7 +97,12 @@ impl World {
     }
 
     fn alert_levels(&self) -> Vec<AlertLevel> {
-        self.controller.state().alerts.values().map(|alert| alert.level).collect()
+        self.controller
+            .state()
+            .alerts
+            .values()
+            .map(|alert| alert.level)
+            .collect()
     }
 }
 
@@ -90,7 +113,10 @@ fn leading(mode: Mode) -> World {
 }
 
 fn balance() -> ChangeRequest {
-    ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None }
+    ChangeRequest::Balance {
+        what: BalanceGoal::Leaders,
+        bytes_max: None,
+    }
 }
 
 #[test]
@@ -101,19 +127,29 @@ fn change_is_recorded_once_its_plan_is_made() {
     assert!(world.answers.is_empty() && world.controller.state().changes.is_empty());
     world.plan_and_commit();
     let (id, status) = world.change();
-    assert!(matches!(status, ChangeStatus::AwaitingApproval { .. }), "{status:?}");
+    assert!(
+        matches!(status, ChangeStatus::AwaitingApproval { .. }),
+        "{status:?}"
+    );
     // An approval plans the request again, because a setting may have become dangerous meanwhile.
     world.ask_about_change(2, ChangeCommand::Approve { change: id });
     assert_eq!(world.answers.len(), 1);
     world.plan_and_commit();
     assert_eq!(world.change(), (id, ChangeStatus::Running));
-    assert!(world.answers.iter().all(|(_, answer)| matches!(answer, OperatorResponse::Change(_))));
+    assert!(
+        world
+            .answers
+            .iter()
+            .all(|(_, answer)| matches!(answer, OperatorResponse::Change(_)))
+    );
 }
 
 #[test]
 fn automatic_change_waits_for_a_person_if_the_model_doubts_it() {
     for (verdict, waits) in [(ReviewVerdict::Approve, false), (ReviewVerdict::Veto, true)] {
-        let review = LlmReview::On { timeout: Duration::from_secs(10) };
+        let review = LlmReview::On {
+            timeout: Duration::from_secs(10),
+        };
         let mut world = World::leading_of(PLAIN, policy(Mode::Auto), review);
         let request = topic_setting("compression.type", "zstd");
         world.ask_about_change(1, ChangeCommand::propose(request));
@@ -129,13 +165,20 @@ fn automatic_change_waits_for_a_person_if_the_model_doubts_it() {
 
 #[test]
 fn harmful_setting_waits_for_an_approval_in_mode_auto() {
-    for (name, value, waits) in [("compression.type", "zstd", false), ("min.insync.replicas", "3", true)] {
+    for (name, value, waits) in [
+        ("compression.type", "zstd", false),
+        ("min.insync.replicas", "3", true),
+    ] {
         let mut world = leading(Mode::Auto);
         let request = topic_setting(name, value);
         world.ask_about_change(1, ChangeCommand::propose(request));
         world.plan_and_commit();
         let (_, status) = world.change();
-        assert_eq!(matches!(status, ChangeStatus::AwaitingApproval { .. }), waits, "{status:?}");
+        assert_eq!(
+            matches!(status, ChangeStatus::AwaitingApproval { .. }),
+            waits,
+            "{status:?}"
+        );
     }
 }
 
@@ -148,7 +191,13 @@ fn repeated_request_returns_the_same_change() {
     }
     let (id, _) = world.change();
     let found: Vec<_> = world.answers.iter().map(|(_, answer)| answer).collect();
-    let [OperatorResponse::Change(first), OperatorResponse::Change(second)] = found[..] else { panic!("{found:?}") };
+    let [
+        OperatorResponse::Change(first),
+        OperatorResponse::Change(second),
+    ] = found[..]
+    else {
+        panic!("{found:?}")
+    };
     assert_eq!([first.summary.id, second.summary.id], [Some(id); 2]);
 }
 
@@ -158,7 +207,11 @@ fn failover_does_not_wait_for_a_plan() {
     world.ask_about_change(1, ChangeCommand::propose(balance()));
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(1));
-    assert!(!world.sent.is_empty() && world.answers.is_empty(), "{:?}", world.kinds());
+    assert!(
+        !world.sent.is_empty() && world.answers.is_empty(),
+        "{:?}",
+        world.kinds()
+    );
 }
 
 #[test]
@@ -182,9 +235,19 @@ fn outdated_change_is_replaced_when_it_is_approved() {
     world.ask_about_change(2, ChangeCommand::Approve { change: id });
     world.plan_and_commit();
     let changes = &world.controller.state().changes;
-    assert_eq!(changes[&id].status, ChangeStatus::OutOfDate { why: ChangeRefusal::ClusterChanged });
-    assert_eq!(changes.values().next_back().and_then(|new| new.replaces), Some(id));
-    let (_, OperatorResponse::Change(answer)) = &world.answers[1] else { panic!("{:?}", world.answers) };
+    assert_eq!(
+        changes[&id].status,
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::ClusterChanged
+        }
+    );
+    assert_eq!(
+        changes.values().next_back().and_then(|new| new.replaces),
+        Some(id)
+    );
+    let (_, OperatorResponse::Change(answer)) = &world.answers[1] else {
+        panic!("{:?}", world.answers)
+    };
     let (_, old_plan) = answer.replaces.as_ref().unwrap();
     assert_ne!(*old_plan, answer.plan);
 }
@@ -196,8 +259,10 @@ fn node_that_stops_leading_passes_the_request_on() {
     world.ask_about_change(2, ChangeCommand::preview(balance()));
     world.event(Event::Role(FOLLOWER));
     world.plan();
-    let [(1, OperatorResponse::NotLeader { leader: NodeId(2) }), (2, OperatorResponse::Change(preview))] =
-        &world.answers[..]
+    let [
+        (1, OperatorResponse::NotLeader { leader: NodeId(2) }),
+        (2, OperatorResponse::Change(preview)),
+    ] = &world.answers[..]
     else {
         panic!("{:?}", world.answers)
     };
@@ -217,11 +282,17 @@ fn balanced(mode: Mode) -> World {
     let mut world = World::leading_of(BALANCED, policy, LlmReview::Off);
     world.set_traffic([10, 10, 10]);
     let ids = |ids: [i32; 3]| ids.map(BrokerId).to_vec();
-    let moved = ReplicaChange { partition: partition(2), from: ids([2, 1, 3]), to: ids([1, 2, 3]) };
+    let moved = ReplicaChange {
+        partition: partition(2),
+        from: ids([2, 1, 3]),
+        to: ids([1, 2, 3]),
+    };
     let plan = ChangePlan {
         request: balance(),
         risk: Risk::Reversible,
-        steps: vec![ChangeStep::MoveLeaders { partitions: vec![moved] }],
+        steps: vec![ChangeStep::MoveLeaders {
+            partitions: vec![moved],
+        }],
         finally: None,
         preview: ChangePreview::default(),
         warnings: Vec::new(),
@@ -238,7 +309,9 @@ fn balanced(mode: Mode) -> World {
         reason: None,
     };
     let record = record_of_n2(at, 0, TERM, Digest([0; 32]), Body::Change(requested));
-    world.proposed.extend(to_entries(to_canonical_bytes(&record).unwrap()).unwrap());
+    world
+        .proposed
+        .extend(to_entries(to_canonical_bytes(&record).unwrap()).unwrap());
     world.commit();
     world.live(Duration::from_secs(3));
     assert_eq!(world.leader_of(2), Some(BrokerId(1)));
@@ -250,7 +323,11 @@ fn balance_that_overloads_a_broker_is_undone_once() {
     let mut world = balanced(Mode::Auto);
     world.set_traffic([26, 2, 2]);
     world.live(MEASURE_AFTER);
-    assert_eq!(world.effects(), Vec::<&ChangeEffect>::new(), "it may pass by itself");
+    assert_eq!(
+        world.effects(),
+        Vec::<&ChangeEffect>::new(),
+        "it may pass by itself"
+    );
     world.live(MEASURE_AFTER);
     assert_eq!(world.effects()[0].worse, [Worsening::BusierBroker]);
     assert_eq!(world.leader_of(2), Some(BrokerId(2)));
@@ -270,7 +347,10 @@ fn people_are_told_how_to_undo_a_harmful_change() {
     let alerts: Vec<_> = world.controller.state().alerts.values().collect();
     assert_eq!((alerts.len(), alerts[0].level), (1, AlertLevel::Ticket));
     let id = &alerts[0].key;
-    assert!(alerts[0].details[0].ends_with(&format!("tanist change undo {id}")), "{alerts:?}");
+    assert!(
+        alerts[0].details[0].ends_with(&format!("tanist change undo {id}")),
+        "{alerts:?}"
+    );
 }
 
 #[test]

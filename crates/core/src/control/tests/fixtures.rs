@@ -16,21 +16,33 @@ use tanist_model::topology::{BrokerState, Partition};
 
 /// The broker has been down for seconds, and does not fetch metadata records.
 pub(super) const GONE: &str = "n2 sees b1 refused 2s sent 9s\nn3 sees b1 refused 2s sent 9s\n\
-    n2 metadata b1 missing\nn3 metadata b1 missing\n";
+                               n2 metadata b1 missing\nn3 metadata b1 missing\n";
 
 /// The broker is back, but not stable yet.
 pub(super) const UNSTABLE: &str = "n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n";
 
 /// The role after the second node has taken over.
-pub(super) const FOLLOWER: NodeRole = NodeRole::Follower { leader: NodeId(2), term: Term(4) };
+pub(super) const FOLLOWER: NodeRole = NodeRole::Follower {
+    leader: NodeId(2),
+    term: Term(4),
+};
 
 pub(super) fn policy(mode: Mode) -> Policy {
-    Policy { mode, ..Policy::default() }
+    Policy {
+        mode,
+        ..Policy::default()
+    }
 }
 
 /// Returns a policy under which a broker leads again when it has been healthy for 2 s.
 pub(super) fn quick_failback(mode: Mode) -> Policy {
-    Policy { act: ActPolicy { failback_after: Duration::from_secs(2), ..ActPolicy::default() }, ..policy(mode) }
+    Policy {
+        act: ActPolicy {
+            failback_after: Duration::from_secs(2),
+            ..ActPolicy::default()
+        },
+        ..policy(mode)
+    }
 }
 
 pub(super) fn in_mode(mode: Mode) -> World {
@@ -58,38 +70,80 @@ pub(super) fn failed_over(policy: Policy) -> World {
 }
 
 pub(super) fn pause() -> RequestBody {
-    RequestBody::Pause { reason: "a drill".parse().unwrap() }
+    RequestBody::Pause {
+        reason: "a drill".parse().unwrap(),
+    }
 }
 
 pub(super) fn approve(plan: PlanDigest) -> RequestBody {
-    RequestBody::Approve { digest: plan.to_string().parse().unwrap() }
+    RequestBody::Approve {
+        digest: plan.to_string().parse().unwrap(),
+    }
 }
 
 pub(super) fn begin_maintenance(broker: BrokerId, seconds: u64) -> RequestBody {
     let (lasts, reason) = (Duration::from_secs(seconds), "new disks".parse().unwrap());
-    RequestBody::BeginMaintenance { brokers: [broker].into(), lasts, reason }
+    RequestBody::BeginMaintenance {
+        brokers: [broker].into(),
+        lasts,
+        reason,
+    }
 }
 
 pub(super) fn topic_setting(name: &str, value: &str) -> ChangeRequest {
-    let (topic, name, value) = ("t1".parse().unwrap(), name.to_owned(), Some(value.to_owned()));
-    ChangeRequest::Setting { topic, name, value, internal: false }
+    let (topic, name, value) = (
+        "t1".parse().unwrap(),
+        name.to_owned(),
+        Some(value.to_owned()),
+    );
+    ChangeRequest::Setting {
+        topic,
+        name,
+        value,
+        internal: false,
+    }
 }
 
 pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
-    ReviewAnswer::Valid(ModelReply { because: Vec::new(), verdict, comment: String::new(), breaks: None })
+    ReviewAnswer::Valid(ModelReply {
+        because: Vec::new(),
+        verdict,
+        comment: String::new(),
+        breaks: None,
+    })
 }
 
-pub(super) fn record_of_n2(at: LogTime, wall_ms: u64, term: Term, policy: Digest, body: Body) -> Record {
-    Record { version: RECORD_VERSION, at, wall_ms, written_by: NodeId(2), term, policy, incident: None, body }
+pub(super) fn record_of_n2(
+    at: LogTime,
+    wall_ms: u64,
+    term: Term,
+    policy: Digest,
+    body: Body,
+) -> Record {
+    Record {
+        version: RECORD_VERSION,
+        at,
+        wall_ms,
+        written_by: NodeId(2),
+        term,
+        policy,
+        incident: None,
+        body,
+    }
 }
 
 /// Kafka fences the broker.
 pub(super) fn fence(world: &mut World) {
     world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Fenced;
     for partition in world.topology.partitions.values_mut() {
-        partition.isr.retain(|broker| *broker != VICTIM || partition.replicas.len() == 1);
+        partition
+            .isr
+            .retain(|broker| *broker != VICTIM || partition.replicas.len() == 1);
         if partition.leader == Some(VICTIM) {
-            let led = Partition { leader: partition.isr.iter().next().copied(), ..partition.clone() };
+            let led = Partition {
+                leader: partition.isr.iter().next().copied(),
+                ..partition.clone()
+            };
             *partition = led.with_epoch_after(Some(&*partition));
         }
     }
@@ -103,25 +157,46 @@ impl World {
 
     /// Returns how many records of this kind are committed.
     pub(super) fn count(&self, kind: &str) -> usize {
-        self.records.iter().filter(|record| record.body.kind() == kind).count()
+        self.records
+            .iter()
+            .filter(|record| record.body.kind() == kind)
+            .count()
     }
 
     /// Returns what `read` finds in the committed records.
     pub(super) fn find<'a, T>(&'a self, read: impl Fn(&'a Body) -> Option<T>) -> Vec<T> {
-        self.records.iter().filter_map(|record| read(&record.body)).collect()
+        self.records
+            .iter()
+            .filter_map(|record| read(&record.body))
+            .collect()
     }
 
     pub(super) fn outcomes(&self) -> Vec<&Outcome> {
-        self.find(|body| if let Body::Outcome(outcome) = body { Some(outcome) } else { None })
+        self.find(|body| {
+            if let Body::Outcome(outcome) = body {
+                Some(outcome)
+            } else {
+                None
+            }
+        })
     }
 
     /// Returns how each plan has ended.
     pub(super) fn statuses(&self) -> Vec<OutcomeStatus> {
-        self.outcomes().iter().map(|outcome| outcome.status).collect()
+        self.outcomes()
+            .iter()
+            .map(|outcome| outcome.status)
+            .collect()
     }
 
     pub(super) fn decisions(&self) -> Vec<&Decision> {
-        self.find(|body| if let Body::Decided(decision) = body { Some(&**decision) } else { None })
+        self.find(|body| {
+            if let Body::Decided(decision) = body {
+                Some(&**decision)
+            } else {
+                None
+            }
+        })
     }
 
     pub(super) fn first_incident(&self) -> IncidentId {

@@ -66,7 +66,9 @@ fn replace(value: &mut Value, left: &mut usize, with: &Value) -> bool {
 }
 
 fn reports() -> Vec<Value> {
-    let unreachable = format!("{PLAIN}n2 sees b1 refused 900ms sent 5s\nn2 metadata b1 missing\nn2 progress b1 3\n");
+    let unreachable = format!(
+        "{PLAIN}n2 sees b1 refused 900ms sent 5s\nn2 metadata b1 missing\nn2 progress b1 3\n"
+    );
     let report = |text: &str| {
         let report = parse(text).0.reports[&NodeId(2)].report.clone();
         serde_json::to_value(PeerReport {
@@ -89,10 +91,19 @@ fn requests() -> Vec<Value> {
     let asks = [
         RequestBody::Status,
         RequestBody::PlanList,
-        RequestBody::PlanShow { digest: "abcdef".parse().unwrap() },
-        RequestBody::Approve { digest: "abcdef".parse().unwrap() },
-        RequestBody::Reject { digest: "abcdef".parse().unwrap(), reason: "no".parse().unwrap() },
-        RequestBody::Undo { incident: IncidentId(4) },
+        RequestBody::PlanShow {
+            digest: "abcdef".parse().unwrap(),
+        },
+        RequestBody::Approve {
+            digest: "abcdef".parse().unwrap(),
+        },
+        RequestBody::Reject {
+            digest: "abcdef".parse().unwrap(),
+            reason: "no".parse().unwrap(),
+        },
+        RequestBody::Undo {
+            incident: IncidentId(4),
+        },
         pause(),
         RequestBody::Resume,
         RequestBody::BeginMaintenance {
@@ -101,19 +112,33 @@ fn requests() -> Vec<Value> {
             reason: "a drill".parse().unwrap(),
         },
     ];
-    let request = |body| OperatorRequest { id: RequestId(7), by: Person("ada".to_owned()), body };
-    asks.into_iter().map(|ask| serde_json::to_value(request(ask)).unwrap()).collect()
+    let request = |body| OperatorRequest {
+        id: RequestId(7),
+        by: Person("ada".to_owned()),
+        body,
+    };
+    asks.into_iter()
+        .map(|ask| serde_json::to_value(request(ask)).unwrap())
+        .collect()
 }
 
 fn answers() -> Vec<Value> {
     let mut world = failing_over();
     world.request_body(1, RequestBody::Status);
     world.request_body(2, RequestBody::PlanList);
-    world.answers.iter().map(|(_, answer)| serde_json::to_value(answer).unwrap()).collect()
+    world
+        .answers
+        .iter()
+        .map(|(_, answer)| serde_json::to_value(answer).unwrap())
+        .collect()
 }
 
 fn often() -> ProptestConfig {
-    ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() }
+    ProptestConfig {
+        cases: 128,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    }
 }
 
 #[test]

@@ -13,7 +13,13 @@ const SECOND_UNREACHABLE_TOO: &str = "n2 no-controller\n";
 const ALL_UNREACHABLE: &str = "n2 no-controller\nn3 no-controller\n";
 
 fn why(world: &World) -> Vec<(NodeId, UnfitToLead)> {
-    world.find(|body| if let Body::LeadershipTransferred { to, why, .. } = body { Some((*to, *why)) } else { None })
+    world.find(|body| {
+        if let Body::LeadershipTransferred { to, why, .. } = body {
+            Some((*to, *why))
+        } else {
+            None
+        }
+    })
 }
 
 #[test]
@@ -22,12 +28,22 @@ fn leader_without_controller_access_transfers_leadership() {
     world.read_back_for(Duration::from_secs(5));
     world.controller_reachable = false;
     world.read_back_for(Duration::from_secs(1));
-    assert!(world.transfers.is_empty(), "the last answer is recent enough");
+    assert!(
+        world.transfers.is_empty(),
+        "the last answer is recent enough"
+    );
     world.read_back_for(Duration::from_secs(2));
     assert_eq!(world.transfers, [NodeId(2)]);
-    assert_eq!(why(&world), [(NodeId(2), UnfitToLead::ControllerUnreachable)]);
+    assert_eq!(
+        why(&world),
+        [(NodeId(2), UnfitToLead::ControllerUnreachable)]
+    );
     world.read_back_for(Duration::from_secs(8));
-    assert_eq!(world.transfers.len(), 1, "the other node has time to take over");
+    assert_eq!(
+        world.transfers.len(),
+        1,
+        "the other node has time to take over"
+    );
     world.read_back_for(Duration::from_secs(3));
     assert_eq!(world.transfers.len(), 2, "no node took over");
 }
@@ -43,7 +59,10 @@ fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
 
 #[test]
 fn leadership_is_not_transferred_to_an_unfit_node() {
-    for (peers, expected) in [(SECOND_UNREACHABLE_TOO, vec![NodeId(3)]), (ALL_UNREACHABLE, Vec::new())] {
+    for (peers, expected) in [
+        (SECOND_UNREACHABLE_TOO, vec![NodeId(3)]),
+        (ALL_UNREACHABLE, Vec::new()),
+    ] {
         let mut world = auto();
         world.peers_say(peers);
         world.controller_reachable = false;

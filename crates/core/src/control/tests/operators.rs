@@ -1,10 +1,12 @@
-//! Operators' commands and their answers: pauses, maintenance, suggestions, and the approval of plans.
+//! Operators' commands and their answers: pauses, maintenance, suggestions, and the approval of
+//! plans.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::fixtures::{
-    FOLLOWER, GONE, UNSTABLE, approve, auto, begin_maintenance, pause, quick_failback, topic_setting,
+    FOLLOWER, GONE, UNSTABLE, approve, auto, begin_maintenance, pause, quick_failback,
+    topic_setting,
 };
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile};
@@ -12,8 +14,8 @@ use crate::control::state::State;
 use crate::decide::fixture::partition;
 use crate::decide::policy::{ActPolicy, Mode, Policy};
 use tanist_model::change::{
-    Change, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
-    ChangeWait, ReplicaChange,
+    Change, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest,
+    ChangeStatus, ChangeStep, ChangeWait, ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, Term};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
@@ -32,11 +34,34 @@ fn repeated_command_is_carried_out_once() {
     world.request_body(7, pause());
     assert!(world.answers.is_empty(), "{:?}", world.answers);
     world.commit();
-    assert!(matches!(world.answers[..], [(7, OperatorResponse::Done { record: Some(_), .. })]), "{:?}", world.answers);
+    assert!(
+        matches!(
+            world.answers[..],
+            [(
+                7,
+                OperatorResponse::Done {
+                    record: Some(_),
+                    ..
+                }
+            )]
+        ),
+        "{:?}",
+        world.answers
+    );
     let (head, records) = (world.controller.state().head, world.records.len());
     world.request_and_commit(7, pause());
-    assert!(matches!(world.answers[1], (7, OperatorResponse::Done { record: None, .. })), "{:?}", world.answers);
-    assert_eq!((world.controller.state().head, world.records.len()), (head, records));
+    assert!(
+        matches!(
+            world.answers[1],
+            (7, OperatorResponse::Done { record: None, .. })
+        ),
+        "{:?}",
+        world.answers
+    );
+    assert_eq!(
+        (world.controller.state().head, world.records.len()),
+        (head, records)
+    );
     world.request_and_commit(8, pause());
     assert_eq!(world.records.len(), records + 1);
 }
@@ -44,37 +69,62 @@ fn repeated_command_is_carried_out_once() {
 #[test]
 fn assistant_can_withdraw_its_suggestion() {
     let mut world = auto();
-    let suggest = || RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None });
+    let suggest = || {
+        RequestBody::Change(ChangeCommand::Suggest {
+            request: compression(),
+            reason: None,
+        })
+    };
     world.request_and_commit(1, suggest());
     world.request_and_commit(2, suggest());
     let changes = &world.controller.state().changes;
-    assert_eq!(changes.len(), 1, "the same suggestion is recorded only once");
+    assert_eq!(
+        changes.len(),
+        1,
+        "the same suggestion is recorded only once"
+    );
     let change = *changes.keys().next().unwrap();
     let withdraw = || RequestBody::Change(ChangeCommand::Withdraw { change });
     world.request_and_commit(3, withdraw());
-    assert!(matches!(world.controller.state().changes[&change].status, ChangeStatus::Rejected { .. }));
+    assert!(matches!(
+        world.controller.state().changes[&change].status,
+        ChangeStatus::Rejected { .. }
+    ));
     world.request_and_commit(4, withdraw());
     let (_, last) = world.answers.last().unwrap();
-    assert_eq!(*last, OperatorResponse::Refused(RequestRefusal::NotSuggested { change }));
+    assert_eq!(
+        *last,
+        OperatorResponse::Refused(RequestRefusal::NotSuggested { change })
+    );
 }
 
 #[test]
 fn assistant_cannot_fill_the_audit_log_with_suggestions() {
     let mut world = auto();
-    let refused = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::TooManySuggestions));
+    let refused =
+        OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::TooManySuggestions));
     let mut suggest = |number: u64| {
         world.request_and_commit(
             2 * number,
-            RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None }),
+            RequestBody::Change(ChangeCommand::Suggest {
+                request: compression(),
+                reason: None,
+            }),
         );
         let answer = world.answers.last().unwrap().1.clone();
         if let Some(change) = world.controller.state().changes.keys().last().copied() {
-            world.request_and_commit(2 * number + 1, RequestBody::Change(ChangeCommand::Withdraw { change }));
+            world.request_and_commit(
+                2 * number + 1,
+                RequestBody::Change(ChangeCommand::Withdraw { change }),
+            );
         }
         answer
     };
     for number in 0..20 {
-        assert!(matches!(suggest(1 + number), OperatorResponse::Change(_)), "suggestion {number}");
+        assert!(
+            matches!(suggest(1 + number), OperatorResponse::Change(_)),
+            "suggestion {number}"
+        );
     }
     assert_eq!(suggest(21), refused);
 }
@@ -82,12 +132,24 @@ fn assistant_cannot_fill_the_audit_log_with_suggestions() {
 #[test]
 fn change_of_an_assistant_waits_for_a_person() {
     let mut world = auto();
-    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None }));
+    world.request_and_commit(
+        1,
+        RequestBody::Change(ChangeCommand::Suggest {
+            request: compression(),
+            reason: None,
+        }),
+    );
     world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     let changes = &world.controller.state().changes;
-    let (id, change) = changes.first_key_value().expect("the suggestion is recorded");
-    assert!(matches!(change.status, ChangeStatus::AwaitingApproval { .. }), "{:?}", change.status);
+    let (id, change) = changes
+        .first_key_value()
+        .expect("the suggestion is recorded");
+    assert!(
+        matches!(change.status, ChangeStatus::AwaitingApproval { .. }),
+        "{:?}",
+        change.status
+    );
 
     let change = *id;
     world.request_and_commit(2, RequestBody::Change(ChangeCommand::Approve { change }));
@@ -96,8 +158,18 @@ fn change_of_an_assistant_waits_for_a_person() {
 
     // The same request of a person starts at once, because it is quick to undo.
     let mut world = auto();
-    world.request_and_commit(1, RequestBody::Change(ChangeCommand::propose(compression())));
-    assert!(world.controller.state().changes.values().all(|change| change.status == ChangeStatus::Running));
+    world.request_and_commit(
+        1,
+        RequestBody::Change(ChangeCommand::propose(compression())),
+    );
+    assert!(
+        world
+            .controller
+            .state()
+            .changes
+            .values()
+            .all(|change| change.status == ChangeStatus::Running)
+    );
 }
 
 #[test]
@@ -107,7 +179,12 @@ fn pause_lasts_until_resume() {
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
-    assert!(world.decisions().iter().all(|decision| matches!(decision.verdict, DecidedAction::DoNothing(_))));
+    assert!(
+        world
+            .decisions()
+            .iter()
+            .all(|decision| matches!(decision.verdict, DecidedAction::DoNothing(_)))
+    );
     world.request_and_commit(2, RequestBody::Resume);
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
@@ -116,19 +193,49 @@ fn pause_lasts_until_resume() {
 fn copying(id: ChangeId) -> World {
     let mut world = auto();
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
-    let moved = ReplicaChange { partition: partition(0), from: ids(&[1, 2]), to: ids(&[1, 2, 3]) };
+    let moved = ReplicaChange {
+        partition: partition(0),
+        from: ids(&[1, 2]),
+        to: ids(&[1, 2, 3]),
+    };
     let plan = ChangePlan {
-        request: ChangeRequest::Replicas { topic: "t1".parse().unwrap(), count: 3, internal: false },
+        request: ChangeRequest::Replicas {
+            topic: "t1".parse().unwrap(),
+            count: 3,
+            internal: false,
+        },
         risk: Risk::Costly,
-        steps: vec![ChangeStep::Reassign { partitions: vec![moved] }],
-        finally: Some(ChangeStep::ChangeSettings { settings: Vec::new() }),
+        steps: vec![ChangeStep::Reassign {
+            partitions: vec![moved],
+        }],
+        finally: Some(ChangeStep::ChangeSettings {
+            settings: Vec::new(),
+        }),
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
-    let change = Change::new(Arc::new(plan), Person("ada".to_owned()).into(), 0, 0, LogTime::default());
+    let change = Change::new(
+        Arc::new(plan),
+        Person("ada".to_owned()).into(),
+        0,
+        0,
+        LogTime::default(),
+    );
     let mut state = world.controller.state().clone();
-    state.changes.insert(id, Change { steps_done: 1, needs_cleanup: true, ..change });
-    world.topology.partitions.get_mut(&partition(0)).unwrap().reassigning = true;
+    state.changes.insert(
+        id,
+        Change {
+            steps_done: 1,
+            needs_cleanup: true,
+            ..change
+        },
+    );
+    world
+        .topology
+        .partitions
+        .get_mut(&partition(0))
+        .unwrap()
+        .reassigning = true;
     world.report_topology();
     world.install(state);
     world.event(Event::Role(FOLLOWER));
@@ -142,12 +249,22 @@ fn pause_does_not_hide_that_kafka_copies_data() {
     let id = ChangeId(IncidentId(2));
     let mut world = copying(id);
     world.request_and_commit(1, pause());
-    let command = ChangeCommand::Pause { change: id, reason: "a drill".parse().unwrap() };
+    let command = ChangeCommand::Pause {
+        change: id,
+        reason: "a drill".parse().unwrap(),
+    };
     world.request_and_commit(2, RequestBody::Change(command));
-    let [(1, OperatorResponse::Done { copying, .. }), (2, OperatorResponse::Change(view))] = &world.answers[..] else {
+    let [
+        (1, OperatorResponse::Done { copying, .. }),
+        (2, OperatorResponse::Change(view)),
+    ] = &world.answers[..]
+    else {
         panic!("{:?}", world.answers)
     };
-    assert_eq!((*copying, &view.summary.waits), (Some(id), &Some(ChangeWait::TanistPaused)));
+    assert_eq!(
+        (*copying, &view.summary.waits),
+        (Some(id), &Some(ChangeWait::TanistPaused))
+    );
     assert!(world.sent.is_empty(), "{:?}", world.sent);
 }
 
@@ -156,13 +273,27 @@ fn command_outcome_is_unknown_if_the_node_stops_leading() {
     let mut deposed = auto();
     deposed.request_body(1, pause());
     deposed.event(Event::Role(FOLLOWER));
-    assert!(matches!(deposed.answers[..], [(1, OperatorResponse::OutcomeUnknown)]), "{:?}", deposed.answers);
+    assert!(
+        matches!(deposed.answers[..], [(1, OperatorResponse::OutcomeUnknown)]),
+        "{:?}",
+        deposed.answers
+    );
 
     let mut replaced = auto();
     replaced.request_body(1, pause());
     replaced.install(State::default());
-    assert!(matches!(replaced.answers[..], [(1, OperatorResponse::OutcomeUnknown)]), "{:?}", replaced.answers);
-    assert!(matches!(replaced.controller.role(), NodeRole::Leaderless(_)));
+    assert!(
+        matches!(
+            replaced.answers[..],
+            [(1, OperatorResponse::OutcomeUnknown)]
+        ),
+        "{:?}",
+        replaced.answers
+    );
+    assert!(matches!(
+        replaced.controller.role(),
+        NodeRole::Leaderless(_)
+    ));
 }
 
 #[test]
@@ -171,7 +302,10 @@ fn follower_names_the_leader_instead_of_running_a_command() {
     world.event(Event::Role(FOLLOWER));
     world.request_body(1, pause());
     assert!(
-        matches!(world.answers[..], [(1, OperatorResponse::NotLeader { leader: NodeId(2) })]),
+        matches!(
+            world.answers[..],
+            [(1, OperatorResponse::NotLeader { leader: NodeId(2) })]
+        ),
         "{:?}",
         world.answers
     );
@@ -180,20 +314,51 @@ fn follower_names_the_leader_instead_of_running_a_command() {
 #[test]
 fn maintenance_can_be_extended_and_ended_early() {
     let begin = |broker, seconds| begin_maintenance(BrokerId(broker), seconds);
-    let end = |broker: i32| RequestBody::EndMaintenance { brokers: [BrokerId(broker)].into() };
+    let end = |broker: i32| RequestBody::EndMaintenance {
+        brokers: [BrokerId(broker)].into(),
+    };
     let mut world = auto();
-    for (id, body) in [begin(1, 60), begin(1, 7200), begin(2, 60), end(2), end(2), begin(9, 60)].into_iter().enumerate()
+    for (id, body) in [
+        begin(1, 60),
+        begin(1, 7200),
+        begin(2, 60),
+        end(2),
+        end(2),
+        begin(9, 60),
+    ]
+    .into_iter()
+    .enumerate()
     {
         world.request_and_commit(u64::try_from(id).unwrap(), body);
     }
     let brokers = |answer: &OperatorResponse| match answer {
-        OperatorResponse::Maintenance(all) => format!("{:?}", all.keys().map(|id| id.0).collect::<Vec<_>>()),
-        OperatorResponse::NotFound(NotFound::Maintenance(broker)) => format!("{broker} is not in maintenance"),
-        OperatorResponse::NotFound(NotFound::FailureTarget { target, .. }) => format!("{target} does not exist"),
+        OperatorResponse::Maintenance(all) => {
+            format!("{:?}", all.keys().map(|id| id.0).collect::<Vec<_>>())
+        }
+        OperatorResponse::NotFound(NotFound::Maintenance(broker)) => {
+            format!("{broker} is not in maintenance")
+        }
+        OperatorResponse::NotFound(NotFound::FailureTarget { target, .. }) => {
+            format!("{target} does not exist")
+        }
         other => format!("{other:?}"),
     };
-    let answers: Vec<String> = world.answers.iter().map(|(_, answer)| brokers(answer)).collect();
-    assert_eq!(answers, ["[1]", "[1]", "[1, 2]", "[1]", "b2 is not in maintenance", "b9 does not exist"]);
+    let answers: Vec<String> = world
+        .answers
+        .iter()
+        .map(|(_, answer)| brokers(answer))
+        .collect();
+    assert_eq!(
+        answers,
+        [
+            "[1]",
+            "[1]",
+            "[1, 2]",
+            "[1]",
+            "b2 is not in maintenance",
+            "b9 does not exist"
+        ]
+    );
     world.pass(Duration::from_secs(100));
     world.answers.clear();
     world.request_body(9, RequestBody::Maintenance);
@@ -207,7 +372,10 @@ fn pause_file_still_counts_if_its_node_stops_answering() {
         world.files.insert(NodeId(3), file);
         world.pass_and_commit(Duration::from_millis(250));
         assert_eq!(world.kinds().last(), Some(&"pause file"));
-        assert_eq!(world.controller.state().pause_files, [(NodeId(3), file)].into());
+        assert_eq!(
+            world.controller.state().pause_files,
+            [(NodeId(3), file)].into()
+        );
         // Reports are kept for less time than this.
         world.silent.insert(NodeId(3));
         world.kill();
@@ -230,34 +398,59 @@ const STANDS_FOR: Duration = Duration::from_secs(3);
 
 /// Returns a policy under which approvals expire soon.
 fn impatient(mode: Mode) -> Policy {
-    let action = ActPolicy { approval_expires: STANDS_FOR, ..ActPolicy::default() };
-    Policy { mode, act: action, ..Policy::default() }
+    let action = ActPolicy {
+        approval_expires: STANDS_FOR,
+        ..ActPolicy::default()
+    };
+    Policy {
+        mode,
+        act: action,
+        ..Policy::default()
+    }
 }
 
 /// The broker was killed, and the plan waits for approval.
 fn awaiting_approval() -> (World, PlanDigest) {
     let mut world = World::leading(impatient(Mode::Approve));
     world.kill_and_commit();
-    assert_eq!(pending_approvals(&world), [], "the failure is not classified yet");
+    assert_eq!(
+        pending_approvals(&world),
+        [],
+        "the failure is not classified yet"
+    );
     world.pass_and_commit(Duration::from_secs(1));
-    let [plan] = pending_approvals(&world)[..] else { panic!("{:?}", world.kinds()) };
+    let [plan] = pending_approvals(&world)[..] else {
+        panic!("{:?}", world.kinds())
+    };
     (world, plan)
 }
 
 fn pending_approvals(world: &World) -> Vec<PlanDigest> {
-    world.controller.state().pending_approvals.keys().copied().collect()
+    world
+        .controller
+        .state()
+        .pending_approvals
+        .keys()
+        .copied()
+        .collect()
 }
 
 /// The plans that were withdrawn without a new one.
 fn withdrawn(world: &World) -> Vec<PlanDigest> {
     world.find(|body| match body {
-        Body::Withdrawn { plan, why: Withdrawal::Superseded { by: None } } => Some(*plan),
+        Body::Withdrawn {
+            plan,
+            why: Withdrawal::Superseded { by: None },
+        } => Some(*plan),
         _ => None,
     })
 }
 
 fn reject(plan: PlanDigest) -> RequestBody {
-    RequestBody::Reject { digest: plan.to_string().parse().unwrap(), reason: "not today".parse().unwrap() }
+    RequestBody::Reject {
+        digest: plan.to_string().parse().unwrap(),
+        reason: "not today".parse().unwrap(),
+    }
 }
 
 #[test]
@@ -271,7 +464,14 @@ fn approved_plan_runs() {
     );
     assert_eq!(world.sent.len(), 1);
     let kinds = world.kinds();
-    assert_eq!(kinds.iter().filter(|kind| ["approved", "decided"].contains(kind)).count(), 3, "{kinds:?}");
+    assert_eq!(
+        kinds
+            .iter()
+            .filter(|kind| ["approved", "decided"].contains(kind))
+            .count(),
+        3,
+        "{kinds:?}"
+    );
     assert_eq!(pending_approvals(&world), []);
 }
 
@@ -284,10 +484,22 @@ fn expired_plan_cannot_be_approved() {
     world.pass_and_commit(Duration::from_millis(250));
     world.request_body(2, approve(plan));
     let expired = || OperatorResponse::Refused(RequestRefusal::Expired { plan });
-    let withdrawn = |body: &Body| matches!(body, Body::Withdrawn { why: Withdrawal::Expired, .. });
-    assert!(world.records.iter().any(|record| withdrawn(&record.body)), "{:?}", world.kinds());
-    // While the broker is down, Tanist may ask again for approval of the same plan. The second request then answers
-    // this new question.
+    let withdrawn = |body: &Body| {
+        matches!(
+            body,
+            Body::Withdrawn {
+                why: Withdrawal::Expired,
+                ..
+            }
+        )
+    };
+    assert!(
+        world.records.iter().any(|record| withdrawn(&record.body)),
+        "{:?}",
+        world.kinds()
+    );
+    // While the broker is down, Tanist may ask again for approval of the same plan. The second
+    // request then answers this new question.
     match world.answers.as_slice() {
         [(1, first)] => assert_eq!(*first, expired()),
         [(1, first), (2, second)] => assert_eq!((first, second), (&expired(), &expired())),
@@ -304,12 +516,28 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
     }
     world.report_topology();
     world.request_and_commit(1, approve(plan));
-    let [(1, OperatorResponse::Superseded { plan: meant, by: Some(by), difference })] = &world.answers[..] else {
+    let [
+        (
+            1,
+            OperatorResponse::Superseded {
+                plan: meant,
+                by: Some(by),
+                difference,
+            },
+        ),
+    ] = &world.answers[..]
+    else {
         panic!("{:?}", world.answers)
     };
     assert_eq!(*meant, plan);
     assert_ne!(*by, plan);
-    assert_eq!(difference.iter().map(|difference| difference.part.as_str()).collect::<Vec<_>>(), ["steps"]);
+    assert_eq!(
+        difference
+            .iter()
+            .map(|difference| difference.part.as_str())
+            .collect::<Vec<_>>(),
+        ["steps"]
+    );
     assert!(world.sent.is_empty());
 }
 
@@ -321,7 +549,12 @@ fn approval_request_is_withdrawn_if_no_replica_can_lead() {
     }
     world.report_topology();
     world.pass_and_commit(Duration::from_millis(250));
-    assert_eq!((pending_approvals(&world), withdrawn(&world)), (vec![], vec![plan]), "{:?}", world.kinds());
+    assert_eq!(
+        (pending_approvals(&world), withdrawn(&world)),
+        (vec![], vec![plan]),
+        "{:?}",
+        world.kinds()
+    );
     world.request_body(1, approve(plan));
     let [(1, OperatorResponse::Superseded { by: None, .. })] = &world.answers[..] else {
         panic!("{:?}", world.answers)
@@ -345,11 +578,18 @@ fn moved_after_approval(peers: &'static str) -> World {
 fn failback_plan_is_withdrawn_if_broker_is_unstable_again() {
     let mut world = moved_after_approval("");
     world.live(Duration::from_secs(15));
-    let [plan] = pending_approvals(&world)[..] else { panic!("{:?}", world.kinds()) };
+    let [plan] = pending_approvals(&world)[..] else {
+        panic!("{:?}", world.kinds())
+    };
     assert_eq!(withdrawn(&world), []);
     world.revive_as(UNSTABLE);
     world.pass_and_commit(Duration::from_millis(250));
-    assert_eq!((pending_approvals(&world), withdrawn(&world)), (vec![], vec![plan]), "{:?}", world.kinds());
+    assert_eq!(
+        (pending_approvals(&world), withdrawn(&world)),
+        (vec![], vec![plan]),
+        "{:?}",
+        world.kinds()
+    );
 }
 
 #[test]
@@ -357,9 +597,21 @@ fn undo_waits_for_approval_even_if_the_broker_is_unstable() {
     let mut world = moved_after_approval(UNSTABLE);
     let incident = world.first_incident();
     world.request_and_commit(2, RequestBody::Undo { incident });
-    assert!(matches!(world.answers[1], (2, OperatorResponse::PendingApproval { .. })), "{:?}", world.answers);
+    assert!(
+        matches!(
+            world.answers[1],
+            (2, OperatorResponse::PendingApproval { .. })
+        ),
+        "{:?}",
+        world.answers
+    );
     world.live(Duration::from_secs(1));
-    assert_eq!((pending_approvals(&world).len(), withdrawn(&world)), (1, vec![]), "{:?}", world.kinds());
+    assert_eq!(
+        (pending_approvals(&world).len(), withdrawn(&world)),
+        (1, vec![]),
+        "{:?}",
+        world.kinds()
+    );
 }
 
 #[test]
@@ -368,7 +620,13 @@ fn approval_while_tanist_is_paused_is_refused() {
     world.event(Event::PauseFile(PauseFile::Present));
     world.commit();
     world.request_and_commit(1, approve(plan));
-    assert_eq!(world.answers, [(1, OperatorResponse::Refused(RequestRefusal::Held(vec![Objection::Paused])))]);
+    assert_eq!(
+        world.answers,
+        [(
+            1,
+            OperatorResponse::Refused(RequestRefusal::Held(vec![Objection::Paused]))
+        )]
+    );
     assert!(world.sent.is_empty());
 }
 
@@ -377,26 +635,65 @@ fn rejected_plan_does_not_ask_for_approval_again() {
     let (mut world, plan) = awaiting_approval();
     world.request_and_commit(1, reject(plan));
     world.pass_and_commit(Duration::from_secs(2));
-    assert!(matches!(world.answers[..], [(1, OperatorResponse::Done { record: Some(_), .. })]), "{:?}", world.answers);
-    assert!(!pending_approvals(&world).contains(&plan), "{:?}", pending_approvals(&world));
+    assert!(
+        matches!(
+            world.answers[..],
+            [(
+                1,
+                OperatorResponse::Done {
+                    record: Some(_),
+                    ..
+                }
+            )]
+        ),
+        "{:?}",
+        world.answers
+    );
+    assert!(
+        !pending_approvals(&world).contains(&plan),
+        "{:?}",
+        pending_approvals(&world)
+    );
     world.request_body(2, approve(plan));
-    assert!(matches!(world.answers[1], (2, OperatorResponse::NotFound(NotFound::Plan(_)))), "{:?}", world.answers);
+    assert!(
+        matches!(
+            world.answers[1],
+            (2, OperatorResponse::NotFound(NotFound::Plan(_)))
+        ),
+        "{:?}",
+        world.answers
+    );
 }
 
 #[test]
 fn observe_mode_refuses_approvals() {
     let mut world = World::leading(impatient(Mode::Observe));
-    world.request_body(1, RequestBody::Approve { digest: "abcdef".parse().unwrap() });
-    assert_eq!(world.answers, [(1, OperatorResponse::Refused(RequestRefusal::ObserveOnly))]);
+    world.request_body(
+        1,
+        RequestBody::Approve {
+            digest: "abcdef".parse().unwrap(),
+        },
+    );
+    assert_eq!(
+        world.answers,
+        [(1, OperatorResponse::Refused(RequestRefusal::ObserveOnly))]
+    );
 }
 
 /// A plan that needs the approval of two people.
 fn needing_two() -> (World, PlanDigest) {
     let (mut world, plan) = awaiting_approval();
     let mut state = world.controller.state().clone();
-    state.pending_approvals.get_mut(&plan).unwrap().approvals_required = 2;
+    state
+        .pending_approvals
+        .get_mut(&plan)
+        .unwrap()
+        .approvals_required = 2;
     world.install(state);
-    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(TERM.0 + 1) }));
+    world.event(Event::Role(NodeRole::Follower {
+        leader: NodeId(2),
+        term: Term(TERM.0 + 1),
+    }));
     world.event(Event::Role(NodeRole::Leader(Term(TERM.0 + 2))));
     world.commit();
     assert_eq!(pending_approvals(&world), [plan], "{:?}", world.kinds());
@@ -408,14 +705,26 @@ fn second_approval_must_come_from_another_person() {
     let (mut world, plan) = needing_two();
     world.ask_as("ada", 1, approve(plan));
     world.commit();
-    assert_eq!(world.answers, [(1, OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 })]);
+    assert_eq!(
+        world.answers,
+        [(
+            1,
+            OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 }
+        )]
+    );
     world.ask_as("ada", 2, approve(plan));
-    let again = RequestRefusal::AlreadyApproved { by: Person("ada".to_owned()) };
+    let again = RequestRefusal::AlreadyApproved {
+        by: Person("ada".to_owned()),
+    };
     assert_eq!(world.answers[1], (2, OperatorResponse::Refused(again)));
     assert!(world.sent.is_empty());
     world.ask_as("bob", 3, approve(plan));
     world.commit();
-    assert!(matches!(world.answers[2], (3, OperatorResponse::Done { .. })), "{:?}", world.answers);
+    assert!(
+        matches!(world.answers[2], (3, OperatorResponse::Done { .. })),
+        "{:?}",
+        world.answers
+    );
     assert_eq!(world.sent.len(), 1);
 }
 
@@ -428,7 +737,10 @@ fn simultaneous_approvals_both_count() {
     assert!(
         matches!(
             two.answers[..],
-            [(1, OperatorResponse::MoreApprovalsNeeded { .. }), (2, OperatorResponse::Done { .. })]
+            [
+                (1, OperatorResponse::MoreApprovalsNeeded { .. }),
+                (2, OperatorResponse::Done { .. })
+            ]
         ),
         "{:?}",
         two.answers
@@ -439,9 +751,22 @@ fn simultaneous_approvals_both_count() {
     one.ask_as("ada", 1, approve(plan));
     one.ask_as("bob", 2, approve(plan));
     one.commit();
-    assert_eq!((one.sent.len(), one.answers.len()), (1, 2), "{:?}", one.answers);
-    assert!(matches!(one.answers[0], (1, OperatorResponse::Done { .. })), "{:?}", one.answers);
-    assert!(!matches!(one.answers[1], (2, OperatorResponse::Done { .. })), "{:?}", one.answers);
+    assert_eq!(
+        (one.sent.len(), one.answers.len()),
+        (1, 2),
+        "{:?}",
+        one.answers
+    );
+    assert!(
+        matches!(one.answers[0], (1, OperatorResponse::Done { .. })),
+        "{:?}",
+        one.answers
+    );
+    assert!(
+        !matches!(one.answers[1], (2, OperatorResponse::Done { .. })),
+        "{:?}",
+        one.answers
+    );
 }
 
 #[test]
@@ -452,7 +777,13 @@ fn waiting_commands_are_answered_if_the_node_stops_leading() {
     world.event(Event::Role(NodeRole::Leaderless(Term(TERM.0 + 1))));
     let mut answers = world.answers.clone();
     answers.sort_by_key(|(ticket, _)| *ticket);
-    assert_eq!(answers, [(1, OperatorResponse::OutcomeUnknown), (2, OperatorResponse::OutcomeUnknown)]);
+    assert_eq!(
+        answers,
+        [
+            (1, OperatorResponse::OutcomeUnknown),
+            (2, OperatorResponse::OutcomeUnknown)
+        ]
+    );
 }
 
 #[test]
@@ -467,7 +798,13 @@ fn record_of_another_operator_does_not_confirm_a_command() {
     world.proposed = bobs;
     world.commit_once();
     assert!(
-        matches!(world.answers[..], [(1, OperatorResponse::Done { .. }), (2, OperatorResponse::OutcomeUnknown)]),
+        matches!(
+            world.answers[..],
+            [
+                (1, OperatorResponse::Done { .. }),
+                (2, OperatorResponse::OutcomeUnknown)
+            ]
+        ),
         "{:?}",
         world.answers
     );

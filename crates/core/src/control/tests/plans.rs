@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::fixtures::{FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy};
+use super::fixtures::{
+    FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy,
+};
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
@@ -11,7 +13,9 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
-use tanist_model::record::{Body, DecidedAction, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::record::{
+    Body, DecidedAction, FailoverStage, OutcomeStatus, StepRefusal, StepStatus,
+};
 use tanist_model::topology::Topology;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -23,13 +27,38 @@ fn no_step_is_sent_before_the_intent_is_committed() {
     assert!(!world.proposed.is_empty());
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     world.commit();
-    let [sent] = world.sent.as_slice() else { panic!("{:?}", world.sent) };
+    let [sent] = world.sent.as_slice() else {
+        panic!("{:?}", world.sent)
+    };
     assert_eq!((sent.term, sent.step.number), (TERM, 1));
-    assert!(matches!(sent.step.action, Action::RemoveFromIsr { broker: VICTIM, .. }), "{:?}", sent.step.action);
+    assert!(
+        matches!(
+            sent.step.action,
+            Action::RemoveFromIsr { broker: VICTIM, .. }
+        ),
+        "{:?}",
+        sent.step.action
+    );
     assert!(sent.within <= PLAN_VALID_FOR);
-    assert_eq!(world.kinds(), ["leader elected", "policy", "initialized", "opened", "decided"]);
+    assert_eq!(
+        world.kinds(),
+        [
+            "leader elected",
+            "policy",
+            "initialized",
+            "opened",
+            "decided"
+        ]
+    );
     let state = world.controller.state();
-    assert_eq!(state.incidents.values().map(|incident| incident.finding.broker).collect::<Vec<_>>(), [VICTIM]);
+    assert_eq!(
+        state
+            .incidents
+            .values()
+            .map(|incident| incident.finding.broker)
+            .collect::<Vec<_>>(),
+        [VICTIM]
+    );
     assert_eq!((state.intents.len(), state.original_orders.len()), (1, 6));
 }
 
@@ -52,24 +81,48 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
         world.done_but_for(unmoved);
         world.read_back_for(Duration::from_secs(31));
         let outcome = world.outcomes()[0].clone();
-        let StepStatus::Done { applied: done, refused: not } = &outcome.steps[0].status else {
+        let StepStatus::Done {
+            applied: done,
+            refused: not,
+        } = &outcome.steps[0].status
+        else {
             panic!("{:?}", outcome.steps)
         };
-        let not = not.iter().map(|(why, set)| (*why, set.len())).collect::<Vec<_>>();
+        let not = not
+            .iter()
+            .map(|(why, set)| (*why, set.len()))
+            .collect::<Vec<_>>();
         (outcome.status, done.len(), not)
     };
     assert_eq!(end(0), (OutcomeStatus::Done, 6, vec![]));
-    assert_eq!(end(2), (OutcomeStatus::Partial, 4, vec![(StepRefusal::NotConfirmed, 2)]));
-    assert_eq!(end(6), (OutcomeStatus::Unknown, 0, vec![(StepRefusal::NotConfirmed, 6)]));
+    assert_eq!(
+        end(2),
+        (
+            OutcomeStatus::Partial,
+            4,
+            vec![(StepRefusal::NotConfirmed, 2)]
+        )
+    );
+    assert_eq!(
+        end(6),
+        (
+            OutcomeStatus::Unknown,
+            0,
+            vec![(StepRefusal::NotConfirmed, 6)]
+        )
+    );
 }
 
 /// Returns the result of a read-back from two brokers, of which these have answered.
 fn of_two(topologies: Vec<Topology>) -> ReadBackResult {
-    ReadBackResult { topologies, topologies_wanted: 2 }
+    ReadBackResult {
+        topologies,
+        topologies_wanted: 2,
+    }
 }
 
-/// Runs a plan, and answers its read-backs with `views` of the topologies before and after it. Returns the recorded
-/// outcomes with the last stage of their timelines.
+/// Runs a plan, and answers its read-backs with `views` of the topologies before and after it.
+/// Returns the recorded outcomes with the last stage of their timelines.
 fn read_back_as(
     views: fn(&Topology, &Topology) -> ReadBackResult,
     span: Duration,
@@ -80,12 +133,24 @@ fn read_back_as(
     for _ in 0..=span.as_millis() / 250 {
         while let Some(operation) = world.read_backs.pop() {
             let views = views(&before, &world.topology);
-            world.event(Event::ReadBack { operation, result: views });
+            world.event(Event::ReadBack {
+                operation,
+                result: views,
+            });
         }
         world.commit();
         world.pass_and_commit(Duration::from_millis(250));
     }
-    world.outcomes().iter().map(|outcome| (outcome.status, outcome.timeline.last().map(|mark| mark.stage))).collect()
+    world
+        .outcomes()
+        .iter()
+        .map(|outcome| {
+            (
+                outcome.status,
+                outcome.timeline.last().map(|mark| mark.stage),
+            )
+        })
+        .collect()
 }
 
 #[test]
@@ -93,17 +158,27 @@ fn change_seen_by_one_of_two_brokers_is_not_verified() {
     let one_lags = |before: &Topology, now: &Topology| of_two(vec![now.clone(), before.clone()]);
     assert_eq!(read_back_as(one_lags, SECOND), []);
     let both = |_: &Topology, now: &Topology| of_two(vec![now.clone(), now.clone()]);
-    assert_eq!(read_back_as(both, SECOND), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    assert_eq!(
+        read_back_as(both, SECOND),
+        [(OutcomeStatus::Done, Some(FailoverStage::Verified))]
+    );
     // Kafka has confirmed the change, so the other broker will show it.
     assert_eq!(read_back_as(one_lags, SECOND * 29), []);
-    assert_eq!(read_back_as(one_lags, SECOND * 31)[0], (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1))));
+    assert_eq!(
+        read_back_as(one_lags, SECOND * 31)[0],
+        (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1)))
+    );
 }
 
 /// Somebody has replaced the failed broker in all replica lists.
 fn replaced_victim(now: &Topology) -> Topology {
     let mut taken = now.clone();
     for partition in taken.partitions.values_mut() {
-        partition.replicas.iter_mut().filter(|broker| **broker == VICTIM).for_each(|broker| *broker = BrokerId(9));
+        partition
+            .replicas
+            .iter_mut()
+            .filter(|broker| **broker == VICTIM)
+            .for_each(|broker| *broker = BrokerId(9));
         partition.isr.remove(&VICTIM);
     }
     taken
@@ -113,18 +188,30 @@ fn replaced_victim(now: &Topology) -> Topology {
 fn plan_after_which_a_replica_is_lost_is_not_done() {
     let without_victim = |_: &Topology, now: &Topology| {
         let mut now = now.clone();
-        now.partitions.values_mut().for_each(|partition| partition.replicas.retain(|broker| *broker != VICTIM));
+        now.partitions
+            .values_mut()
+            .for_each(|partition| partition.replicas.retain(|broker| *broker != VICTIM));
         of_two(vec![now.clone(), now])
     };
-    assert_eq!(read_back_as(without_victim, SECOND * 3), [(OutcomeStatus::Partial, Some(FailoverStage::Answered(1)))]);
+    assert_eq!(
+        read_back_as(without_victim, SECOND * 3),
+        [(OutcomeStatus::Partial, Some(FailoverStage::Answered(1)))]
+    );
 }
 
 #[test]
 fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
     let both = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now); 2]);
-    assert_eq!(read_back_as(both, SECOND), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    assert_eq!(
+        read_back_as(both, SECOND),
+        [(OutcomeStatus::Done, Some(FailoverStage::Verified))]
+    );
     let one = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now), now.clone()]);
-    assert_eq!(read_back_as(one, SECOND), [], "one broker may have old metadata");
+    assert_eq!(
+        read_back_as(one, SECOND),
+        [],
+        "one broker may have old metadata"
+    );
 }
 
 #[test]
@@ -133,11 +220,16 @@ fn one_broker_verifies_a_plan_if_no_other_answers() {
     assert_eq!(read_back_as(one_of_two, SECOND), []);
     let by_one = [(OutcomeStatus::Done, Some(FailoverStage::VerifiedByOne))];
     assert_eq!(read_back_as(one_of_two, SECOND * 6), by_one);
-    let the_only_one =
-        |_: &Topology, now: &Topology| ReadBackResult { topologies: vec![now.clone()], topologies_wanted: 1 };
+    let the_only_one = |_: &Topology, now: &Topology| ReadBackResult {
+        topologies: vec![now.clone()],
+        topologies_wanted: 1,
+    };
     assert_eq!(read_back_as(the_only_one, SECOND), by_one);
     let no_answer = |_: &Topology, _: &Topology| of_two(Vec::new());
-    assert_eq!(read_back_as(no_answer, SECOND * 6)[0].0, OutcomeStatus::Unknown);
+    assert_eq!(
+        read_back_as(no_answer, SECOND * 6)[0].0,
+        OutcomeStatus::Unknown
+    );
 }
 
 #[test]
@@ -148,12 +240,20 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
     world.read_back_alone();
     world.commit();
     let actions = |world: &World| {
-        world.decisions().iter().filter(|decision| matches!(decision.verdict, DecidedAction::Act { .. })).count()
+        world
+            .decisions()
+            .iter()
+            .filter(|decision| matches!(decision.verdict, DecidedAction::Act { .. }))
+            .count()
     };
     assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
     world.tick_after(Duration::from_millis(300));
     world.commit();
-    assert_eq!(actions(&world), 1, "the old topology still shows the old leader");
+    assert_eq!(
+        actions(&world),
+        1,
+        "the old topology still shows the old leader"
+    );
     world.pass_and_commit(Duration::from_secs(2));
     assert_eq!(actions(&world), 1, "the new one shows the new leaders");
     assert!(1 < world.decisions().len(), "{:?}", world.kinds());
@@ -165,13 +265,26 @@ fn only_auto_mode_sends_a_plan_without_approval() {
         let mut world = in_mode(mode);
         world.kill_and_commit();
         world.pass_and_commit(Duration::from_secs(2));
-        (world.decisions()[0].verdict.clone(), world.sent.len(), world.controller.state().intents.len())
+        (
+            world.decisions()[0].verdict.clone(),
+            world.sent.len(),
+            world.controller.state().intents.len(),
+        )
     };
     let (auto, sent, intents) = verdict(Mode::Auto);
     assert!(matches!(auto, DecidedAction::Act { .. }), "{auto:?}");
     assert_eq!((sent, intents), (1, 1));
     let (approve, sent, intents) = verdict(Mode::Approve);
-    assert!(matches!(approve, DecidedAction::AwaitApproval { approvals_needed: 1, .. }), "{approve:?}");
+    assert!(
+        matches!(
+            approve,
+            DecidedAction::AwaitApproval {
+                approvals_needed: 1,
+                ..
+            }
+        ),
+        "{approve:?}"
+    );
     assert_eq!((sent, intents), (0, 0));
     let (observe, sent, intents) = verdict(Mode::Observe);
     assert!(matches!(observe, DecidedAction::WouldAct), "{observe:?}");
@@ -205,8 +318,14 @@ fn new_leader_checks_a_running_plan_and_does_not_repeat_it() {
 
 #[test]
 fn expired_intent_is_extended_before_the_next_step() {
-    let limits = Limits { partitions_per_request: 3, ..Limits::default() };
-    let mut world = World::leading(Policy { limits, ..policy(Mode::Auto) });
+    let limits = Limits {
+        partitions_per_request: 3,
+        ..Limits::default()
+    };
+    let mut world = World::leading(Policy {
+        limits,
+        ..policy(Mode::Auto)
+    });
     world.kill_and_commit();
     world.skip(PLAN_VALID_FOR);
     world.peers_say(GONE);
@@ -217,19 +336,36 @@ fn expired_intent_is_extended_before_the_next_step() {
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
     world.commit();
     assert_eq!(world.sent[1].step.number, 2, "{:?}", world.sent);
-    assert!(world.kinds().contains(&"intent extended"), "{:?}", world.kinds());
+    assert!(
+        world.kinds().contains(&"intent extended"),
+        "{:?}",
+        world.kinds()
+    );
 }
 
 #[test]
 fn cool_downs_end_before_the_broker_leads_again() {
     for (failback_after, cool_down) in [(7, 7), (3600, 300)] {
-        let act = ActPolicy { failback_after: Duration::from_secs(failback_after), ..ActPolicy::default() };
-        let mut world = World::leading(Policy { act, ..policy(Mode::Auto) });
+        let act = ActPolicy {
+            failback_after: Duration::from_secs(failback_after),
+            ..ActPolicy::default()
+        };
+        let mut world = World::leading(Policy {
+            act,
+            ..policy(Mode::Auto)
+        });
         world.kill_and_commit();
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
-        let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
-        let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
-        assert_eq!(after(state.brokers[&VICTIM].cool_down.as_ref()), Some(cool_down));
+        let (state, taken_at) = (
+            world.controller.state(),
+            world.decisions()[0].snapshot.taken_at,
+        );
+        let after =
+            |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
+        assert_eq!(
+            after(state.brokers[&VICTIM].cool_down.as_ref()),
+            Some(cool_down)
+        );
     }
 }
 
@@ -241,22 +377,41 @@ fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
         world.request_and_commit(1, pause());
         world.request_and_commit(2, begin_maintenance(broker, 60));
         let change = *world.controller.state().changes.keys().next().unwrap();
-        let reject = ChangeCommand::Reject { change, reason: "no".parse().unwrap() };
+        let reject = ChangeCommand::Reject {
+            change,
+            reason: "no".parse().unwrap(),
+        };
         world.request_and_commit(3, RequestBody::Change(reject));
         world.request_and_commit(4, RequestBody::Resume);
         world.kill_and_commit();
         world
     };
     let own = maintained(VICTIM);
-    assert!(own.sent.is_empty() && own.decisions().is_empty(), "{:?}", own.kinds());
+    assert!(
+        own.sent.is_empty() && own.decisions().is_empty(),
+        "{:?}",
+        own.kinds()
+    );
     let target = maintained(BrokerId(2));
-    let to: Vec<_> = target.sent[0].step.action.moves().iter().map(|moved| moved.new_leader).collect();
+    let to: Vec<_> = target.sent[0]
+        .step
+        .action
+        .moves()
+        .iter()
+        .map(|moved| moved.new_leader)
+        .collect();
     assert_eq!(to, [BrokerId(3)]);
     let choices = &target.decisions()[0].plan.as_ref().unwrap().choices;
     let unfit = |candidate: &Candidate| {
-        candidate.broker == BrokerId(2) && candidate.result == CandidateResult::Ineligible(Ineligible::Maintenance)
+        candidate.broker == BrokerId(2)
+            && candidate.result == CandidateResult::Ineligible(Ineligible::Maintenance)
     };
-    assert!(choices.iter().all(|choice| choice.candidates.iter().any(unfit)), "{choices:?}");
+    assert!(
+        choices
+            .iter()
+            .all(|choice| choice.candidates.iter().any(unfit)),
+        "{choices:?}"
+    );
 }
 
 #[test]
@@ -266,7 +421,10 @@ fn no_plan_is_sent_while_a_pause_file_exists() {
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(2));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
-    assert!(matches!(world.decisions()[0].verdict, DecidedAction::DoNothing(_)));
+    assert!(matches!(
+        world.decisions()[0].verdict,
+        DecidedAction::DoNothing(_)
+    ));
     world.event(Event::PauseFile(PauseFile::Absent));
     world.pass_and_commit(Duration::from_millis(500));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
@@ -280,7 +438,9 @@ fn intent_that_was_proposed_twice_runs_once() {
     world.proposed.extend(world.proposed.clone());
     world.commit();
     let intents = world.find(|body| match body {
-        Body::Decided(decision) => matches!(decision.verdict, DecidedAction::Act { .. }).then_some(()),
+        Body::Decided(decision) => {
+            matches!(decision.verdict, DecidedAction::Act { .. }).then_some(())
+        }
         _ => None,
     });
     assert_eq!((intents.len(), world.sent.len()), (2, 1));

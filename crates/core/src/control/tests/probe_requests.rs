@@ -18,8 +18,10 @@ const SEEN_FOR_LONG: &str = "n2 sees b1 refused 1100ms sent 5s\nn3 sees b1 refus
     n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
 
 /// A second broker fails a moment after the first.
-const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\nn3 sees b1 refused 110ms sent 5s\n\
-    n2 sees b2 refused 50ms sent 5s\nn3 sees b2 refused 50ms sent 5s\n";
+const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\n\
+                                  n3 sees b1 refused 110ms sent 5s\n\
+                                  n2 sees b2 refused 50ms sent 5s\n\
+                                  n3 sees b2 refused 50ms sent 5s\n";
 
 /// A leader that read the metadata 300 ms ago.
 fn topology_from_brokers() -> World {
@@ -31,17 +33,26 @@ fn topology_from_brokers() -> World {
 
 /// The attempt number of each topology request.
 fn attempts(world: &World) -> Vec<usize> {
-    world.topology_requests.iter().map(|(attempt, _)| *attempt).collect()
+    world
+        .topology_requests
+        .iter()
+        .map(|(attempt, _)| *attempt)
+        .collect()
 }
 
 #[test]
 fn only_the_leader_requests_log_ends() {
     let asked = |role: Option<NodeRole>| {
         let mut world = auto();
-        role.into_iter().for_each(|role| world.event(Event::Role(role)));
+        role.into_iter()
+            .for_each(|role| world.event(Event::Role(role)));
         world.lose(VICTIM);
         world.tick_after(Duration::from_millis(200));
-        world.probes.iter().filter(|probe| matches!(probe, ProbeRequest::Offsets { .. })).count()
+        world
+            .probes
+            .iter()
+            .filter(|probe| matches!(probe, ProbeRequest::Offsets { .. }))
+            .count()
     };
     assert_eq!(asked(None), 1);
     assert_eq!(asked(Some(FOLLOWER)), 0);
@@ -73,7 +84,11 @@ fn failure_seen_by_other_nodes_requests_topology_at_once() {
     world.skip(Duration::from_millis(5));
     world.report_topology();
     world.commit();
-    assert!(world.kinds().contains(&"opened") && !world.sent.is_empty(), "{:?}", world.kinds());
+    assert!(
+        world.kinds().contains(&"opened") && !world.sent.is_empty(),
+        "{:?}",
+        world.kinds()
+    );
 }
 
 #[test]
@@ -83,7 +98,11 @@ fn unanswered_topology_request_is_repeated_for_a_second() {
     world.tick_after(Duration::from_millis(150));
     assert_eq!(world.topology_requests.len(), 1);
     world.tick_after(Duration::from_millis(250));
-    assert_eq!(attempts(&world), [0, 1], "the second request goes to other brokers");
+    assert_eq!(
+        attempts(&world),
+        [0, 1],
+        "the second request goes to other brokers"
+    );
     world.tick_after(Duration::from_millis(600));
     let asked = world.topology_requests.len();
     world.peers_say(SEEN_FOR_LONG);
@@ -99,7 +118,10 @@ fn second_failure_requests_topology_again() {
     world.peers_say(SEEN_BY_OTHERS);
     world.skip(Duration::from_millis(60));
     world.peers_say(TWO_SEEN_BY_OTHERS);
-    let asked = [(0, BTreeSet::from([VICTIM])), (1, BTreeSet::from([VICTIM, BrokerId(2)]))];
+    let asked = [
+        (0, BTreeSet::from([VICTIM])),
+        (1, BTreeSet::from([VICTIM, BrokerId(2)])),
+    ];
     assert_eq!(world.topology_requests, asked);
 }
 
@@ -111,5 +133,9 @@ fn unanswered_metadata_request_goes_to_other_brokers() {
     world.peers_say(SEEN_BY_OTHERS);
     assert_eq!(attempts(&world), [0]);
     world.tick_after(Duration::from_millis(300));
-    assert_eq!(attempts(&world), [0, 1], "the leader continues with the next brokers");
+    assert_eq!(
+        attempts(&world),
+        [0, 1],
+        "the leader continues with the next brokers"
+    );
 }

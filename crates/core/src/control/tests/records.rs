@@ -26,7 +26,9 @@ fn held() -> World {
 
 fn repetitions(world: &World) -> Vec<(u64, Duration)> {
     world.find(|body| match body {
-        Body::InactionRepeated { rounds, duration, .. } => Some((*rounds, *duration)),
+        Body::InactionRepeated {
+            rounds, duration, ..
+        } => Some((*rounds, *duration)),
         _ => None,
     })
 }
@@ -38,7 +40,14 @@ fn state_survives_encoding_and_decoding() {
     world.request_and_commit(2, RequestBody::Resume);
     world.kill_and_commit();
     let state = world.controller.state();
-    assert_eq!((state.intents.len(), state.brokers.len(), state.recent_requests.len()), (1, 1, 2));
+    assert_eq!(
+        (
+            state.intents.len(),
+            state.brokers.len(),
+            state.recent_requests.len()
+        ),
+        (1, 1, 2)
+    );
     let bytes = state.encode_snapshot().unwrap();
     assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
     assert!(State::decode_snapshot(&bytes[1..]).is_err());
@@ -46,15 +55,25 @@ fn state_survives_encoding_and_decoding() {
 
 #[test]
 fn node_stops_at_a_record_that_it_cannot_read() {
-    for (version, advice) in [(2, "empty data folders"), (RECORD_VERSION, "on all nodes"), (999, "upgrade Tanist")] {
+    for (version, advice) in [
+        (2, "empty data folders"),
+        (RECORD_VERSION, "on all nodes"),
+        (999, "upgrade Tanist"),
+    ] {
         let mut world = auto();
         let before = world.controller.state().clone();
         let entry = format!(r#"{{"body":{{"from_the_future":{{}}}},"version":{version}}}"#);
 
-        world.event(Event::Committed { index: RaftIndex(before.applied.0 + 1), entry: entry.into_bytes() });
+        world.event(Event::Committed {
+            index: RaftIndex(before.applied.0 + 1),
+            entry: entry.into_bytes(),
+        });
 
         assert_eq!(world.controller.state().head, before.head);
-        assert!(world.stopped.unwrap().ends_with(advice), "version {version}");
+        assert!(
+            world.stopped.unwrap().ends_with(advice),
+            "version {version}"
+        );
     }
 }
 
@@ -64,7 +83,9 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
     let bytes = world.controller.state().encode_snapshot().unwrap();
     let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
     document["state"]["from_the_future"] = 7.into();
-    let decode = |document: &serde_json::Value| State::decode_snapshot(&serde_json::to_vec(document).unwrap());
+    let decode = |document: &serde_json::Value| {
+        State::decode_snapshot(&serde_json::to_vec(document).unwrap())
+    };
     assert_eq!(&decode(&document).unwrap(), world.controller.state());
     document["state"]["record_version"] = 999.into();
     assert!(decode(&document).is_err());
@@ -74,11 +95,24 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
 fn reason_for_not_acting_is_recorded_again_after_a_minute() {
     let mut world = held();
     world.commit_for_seconds(50);
-    assert_eq!((world.decisions().len(), repetitions(&world).len()), (1, 0), "{:?}", world.kinds());
+    assert_eq!(
+        (world.decisions().len(), repetitions(&world).len()),
+        (1, 0),
+        "{:?}",
+        world.kinds()
+    );
     world.commit_for_seconds(15);
     let again = repetitions(&world);
-    assert_eq!((world.decisions().len(), again.len()), (1, 1), "{:?}", world.kinds());
-    assert!(100 < again[0].0 && again[0].1 == Duration::from_secs(60), "{again:?}");
+    assert_eq!(
+        (world.decisions().len(), again.len()),
+        (1, 1),
+        "{:?}",
+        world.kinds()
+    );
+    assert!(
+        100 < again[0].0 && again[0].1 == Duration::from_secs(60),
+        "{again:?}"
+    );
 }
 
 #[test]
@@ -89,7 +123,11 @@ fn reason_for_not_acting_is_recorded_once_if_it_ends_soon() {
     world.revive();
     world.commit();
     world.commit_for_seconds(12);
-    assert!(world.controller.state().incidents.is_empty(), "{:?}", world.kinds());
+    assert!(
+        world.controller.state().incidents.is_empty(),
+        "{:?}",
+        world.kinds()
+    );
     assert_eq!(repetitions(&world), []);
 }
 
@@ -99,24 +137,45 @@ fn expired_cool_down_is_dropped_by_the_next_record() {
     let short = Policy::default().cool_down();
     world.skip(short.saturating_sub(Duration::from_secs(1)));
     world.request_and_commit(1, pause());
-    assert!(world.controller.state().brokers.values().any(|record| record.cool_down.is_some()));
+    assert!(
+        world
+            .controller
+            .state()
+            .brokers
+            .values()
+            .any(|record| record.cool_down.is_some())
+    );
     world.skip(Duration::from_secs(2));
     world.request_and_commit(2, RequestBody::Resume);
-    assert!(world.controller.state().brokers.values().all(|record| record.cool_down.is_none()));
+    assert!(
+        world
+            .controller
+            .state()
+            .brokers
+            .values()
+            .all(|record| record.cool_down.is_none())
+    );
 }
 
 #[test]
 fn loss_and_return_of_metadata_are_each_logged_once() {
     let mut world = World::leading(Policy::default());
-    let blind = Fact::Unavailable { broker: None, probe: ProbeKind::Metadata, error: ProbeError::NoAnswer };
+    let blind = Fact::Unavailable {
+        broker: None,
+        probe: ProbeKind::Metadata,
+        error: ProbeError::NoAnswer,
+    };
     for _ in 0..10 {
         world.fact(blind.clone());
         world.tick_after(Duration::from_secs(1));
     }
     let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is running, \
-                and that this node can reach its addresses";
+                   and that this node can reach its addresses";
     assert_eq!(world.warned, [warning]);
     world.report_topology();
     world.tick_after(Duration::from_secs(1));
-    assert_eq!(world.warned, [warning, "the cluster's metadata is available again"]);
+    assert_eq!(
+        world.warned,
+        [warning, "the cluster's metadata is available again"]
+    );
 }

@@ -9,8 +9,8 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Person, RequestId};
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::restart::{
-    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase, RestartRefusal,
-    RestartStatus, RestartStep, RestartStop,
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase,
+    RestartRefusal, RestartStatus, RestartStep, RestartStop,
 };
 use tanist_model::topology::BrokerState;
 
@@ -18,15 +18,25 @@ const B1: KafkaProcess = KafkaProcess::Broker(VICTIM);
 const B2: KafkaProcess = KafkaProcess::Broker(BrokerId(2));
 
 fn options() -> RestartOptions {
-    RestartOptions { timeout: Duration::from_secs(40), ..Restart::sample("").options }
+    RestartOptions {
+        timeout: Duration::from_secs(40),
+        ..Restart::sample("").options
+    }
 }
 
 fn begin() -> RestartCommand {
-    RestartCommand::Begin { call: RequestId(1), processes: None, options: options() }
+    RestartCommand::Begin {
+        call: RequestId(1),
+        processes: None,
+        options: options(),
+    }
 }
 
 fn resume() -> RestartCommand {
-    RestartCommand::Resume { call: RequestId(2), options: options() }
+    RestartCommand::Resume {
+        call: RequestId(2),
+        options: options(),
+    }
 }
 
 fn refused(why: RestartRefusal) -> Result<(), RequestRefusal> {
@@ -49,11 +59,18 @@ impl World {
     }
 
     fn advance(&mut self, step: RestartStep) {
-        self.send_restart(RestartCommand::Advance { seen: self.restart().last_record, step }).unwrap();
+        self.send_restart(RestartCommand::Advance {
+            seen: self.restart().last_record,
+            step,
+        })
+        .unwrap();
     }
 
     fn victim_leads(&self) -> bool {
-        self.topology.partitions.values().any(|partition| partition.leader == Some(VICTIM))
+        self.topology
+            .partitions
+            .values()
+            .any(|partition| partition.leader == Some(VICTIM))
     }
 
     fn shut_victim_down(&mut self) {
@@ -78,10 +95,18 @@ fn command_runs(process: KafkaProcess) -> World {
 fn second_call_is_refused_or_takes_over() {
     let mut world = auto();
     world.send_restart(begin()).unwrap();
-    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::NotEnded { by: Person("ada".to_owned()).into() }));
+    assert_eq!(
+        world.send_restart(begin()),
+        refused(RestartRefusal::NotEnded {
+            by: Person("ada".to_owned()).into()
+        })
+    );
     let seen = world.restart().last_record;
     world.send_restart(resume()).unwrap();
-    let late = RestartCommand::Advance { seen, step: RestartStep::RunCommands([B1].into()) };
+    let late = RestartCommand::Advance {
+        seen,
+        step: RestartStep::RunCommands([B1].into()),
+    };
     assert_eq!(world.send_restart(late), refused(RestartRefusal::OutOfDate));
 }
 
@@ -92,7 +117,10 @@ fn command_that_restarts_nothing_stops_the_restart() {
     world.live(Duration::from_secs(35));
     assert!(world.restart().status == RestartStatus::Running && !world.victim_leads());
     world.live(Duration::from_secs(10));
-    assert_eq!(world.restart().status, RestartStatus::Stopped(RestartStop::NotRestarted(B1)));
+    assert_eq!(
+        world.restart().status,
+        RestartStatus::Stopped(RestartStop::NotRestarted(B1))
+    );
     assert!(world.restart().processes[&B1] == RestartPhase::Waiting && world.victim_leads());
 }
 
@@ -116,7 +144,10 @@ fn restart_by_a_call_that_died_counts_after_the_resume() {
     let mut world = command_runs(B1);
     world.shut_victim_down();
     world.send_restart(resume()).unwrap();
-    assert_eq!(world.restart().processes[&B1], RestartPhase::CommandEnded { went_down: true });
+    assert_eq!(
+        world.restart().processes[&B1],
+        RestartPhase::CommandEnded { went_down: true }
+    );
     world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
     world.revive();
     world.live(Duration::from_secs(20));
@@ -129,7 +160,10 @@ fn other_broker_that_goes_down_stops_the_restart() {
     world.shut_victim_down();
     let status = &world.restart().status;
     assert!(
-        matches!(status, RestartStatus::Stopped(RestartStop::OtherBrokerDown { broker: VICTIM, .. })),
+        matches!(
+            status,
+            RestartStatus::Stopped(RestartStop::OtherBrokerDown { broker: VICTIM, .. })
+        ),
         "{status:?}"
     );
 }
@@ -139,24 +173,45 @@ fn new_restart_waits_for_the_command_of_a_cancelled_one() {
     let mut world = auto();
     // The timeout of these options is longer than this test.
     let options = Restart::sample("").options;
-    world.send_restart(RestartCommand::Begin { call: RequestId(1), processes: None, options }).unwrap();
+    world
+        .send_restart(RestartCommand::Begin {
+            call: RequestId(1),
+            processes: None,
+            options,
+        })
+        .unwrap();
     world.advance(RestartStep::RunCommands([B1].into()));
     world.send_restart(RestartCommand::Cancel).unwrap();
     world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
-    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::CommandMayRun(B1)));
+    assert_eq!(
+        world.send_restart(begin()),
+        refused(RestartRefusal::CommandMayRun(B1))
+    );
     world.advance(RestartStep::CommandSucceeded(B1));
-    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::CommandMayRun(B1)));
+    assert_eq!(
+        world.send_restart(begin()),
+        refused(RestartRefusal::CommandMayRun(B1))
+    );
     world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
     assert_eq!(world.send_restart(begin()), Ok(()));
 }
 
 #[test]
 fn restart_needs_a_tanist_that_may_move_leaders() {
-    assert_eq!(in_mode(Mode::Observe).send_restart(begin()), Err(RequestRefusal::ObserveOnly));
+    assert_eq!(
+        in_mode(Mode::Observe).send_restart(begin()),
+        Err(RequestRefusal::ObserveOnly)
+    );
     let mut world = command_runs(B1);
     world.request_and_commit(1, pause());
-    assert_eq!(world.restart().status, RestartStatus::Stopped(RestartStop::MayNotAct));
-    assert_eq!(world.send_restart(resume()), refused(RestartRefusal::Paused));
+    assert_eq!(
+        world.restart().status,
+        RestartStatus::Stopped(RestartStop::MayNotAct)
+    );
+    assert_eq!(
+        world.send_restart(resume()),
+        refused(RestartRefusal::Paused)
+    );
 }
 
 #[test]
@@ -165,6 +220,15 @@ fn rejected_demotion_stops_the_restart() {
     world.send_restart(begin()).unwrap();
     world.advance(RestartStep::Choose([B1].into()));
     let change = *world.controller.state().changes.keys().next().unwrap();
-    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Reject { change, reason: "no".parse().unwrap() }));
-    assert_eq!(world.restart().status, RestartStatus::Stopped(RestartStop::NotDemoted(change)));
+    world.request_and_commit(
+        1,
+        RequestBody::Change(ChangeCommand::Reject {
+            change,
+            reason: "no".parse().unwrap(),
+        }),
+    );
+    assert_eq!(
+        world.restart().status,
+        RestartStatus::Stopped(RestartStop::NotDemoted(change))
+    );
 }

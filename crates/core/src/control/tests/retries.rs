@@ -12,7 +12,12 @@ use tanist_model::ids::BrokerId;
 use tanist_model::record::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
 
 /// Answers every step with `status` for a while. Calls `observe` every 250 ms.
-fn in_vain(world: &mut World, span: Duration, status: &StepStatus, mut observe: impl FnMut(&mut World)) {
+fn in_vain(
+    world: &mut World,
+    span: Duration,
+    status: &StepStatus,
+    mut observe: impl FnMut(&mut World),
+) {
     for _ in 0..span.as_millis() / 250 {
         observe(world);
         if world.answered < world.sent.len() {
@@ -38,9 +43,20 @@ fn expired_first_step_does_not_count_as_an_attempt() {
     world.answer(StepStatus::NotSent(NotSentReason::Expired));
     world.commit();
     let outcome = &world.outcomes()[0];
-    assert_eq!(outcome.steps[0].status, StepStatus::NotSent(NotSentReason::Expired));
+    assert_eq!(
+        outcome.steps[0].status,
+        StepStatus::NotSent(NotSentReason::Expired)
+    );
     assert!(outcome.changed_nothing());
-    assert_eq!(world.controller.state().outage(BrokerId(1)).unwrap().attempts, 0);
+    assert_eq!(
+        world
+            .controller
+            .state()
+            .outage(BrokerId(1))
+            .unwrap()
+            .attempts,
+        0
+    );
 }
 
 #[test]
@@ -50,7 +66,12 @@ fn plan_is_done_if_kafka_shows_the_unanswered_change() {
     world.carry_out(&step, &(0..=5).map(partition).collect::<Vec<_>>());
     world.answer(StepStatus::Unanswered);
     world.live(Duration::from_secs(5));
-    assert_eq!(world.statuses(), [OutcomeStatus::Done], "{:?}", world.outcomes());
+    assert_eq!(
+        world.statuses(),
+        [OutcomeStatus::Done],
+        "{:?}",
+        world.outcomes()
+    );
 }
 
 #[test]
@@ -73,7 +94,12 @@ fn controller_election_delays_a_failback() {
     let tries = world.outcomes().len() - before;
     assert!((4..=9).contains(&tries), "{tries} tries");
     world.live(Duration::from_secs(15));
-    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "{:?}", world.kinds());
+    assert_eq!(
+        world.statuses().last(),
+        Some(&OutcomeStatus::Done),
+        "{:?}",
+        world.kinds()
+    );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -81,11 +107,21 @@ fn controller_election_delays_a_failback() {
 fn refused_failback_is_retried() {
     let mut world = failing_back();
     let before = world.outcomes().len();
-    in_vain(&mut world, Duration::from_secs(40), &StepStatus::Refused(StepRefusal::Denied), |_| ());
+    in_vain(
+        &mut world,
+        Duration::from_secs(40),
+        &StepStatus::Refused(StepRefusal::Denied),
+        |_| (),
+    );
     let tries = world.outcomes().len() - before;
     assert!((4..=9).contains(&tries), "{tries} tries in 40 s");
     world.live(Duration::from_secs(60));
-    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "once the right is given: {:?}", world.kinds());
+    assert_eq!(
+        world.statuses().last(),
+        Some(&OutcomeStatus::Done),
+        "once the right is given: {:?}",
+        world.kinds()
+    );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -97,12 +133,19 @@ fn partly_done_failback_does_not_use_up_attempts() {
     for _ in 0..400 {
         if world.answered < world.sent.len() {
             let first = world.sent.last().unwrap().step.number == 1;
-            if first { world.done() } else { world.answer(ELECTING) }
+            if first {
+                world.done()
+            } else {
+                world.answer(ELECTING)
+            }
         }
         world.read_back_for(Duration::from_millis(250));
     }
     let parts = world.statuses().split_off(before);
-    assert_eq!(parts, [vec![OutcomeStatus::Partial; 5], vec![OutcomeStatus::Done]].concat());
+    assert_eq!(
+        parts,
+        [vec![OutcomeStatus::Partial; 5], vec![OutcomeStatus::Done]].concat()
+    );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -119,11 +162,23 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
         world.read_back_for(Duration::from_millis(250));
     }
     let unknown = world.statuses().split_off(before);
-    assert_eq!(unknown, [OutcomeStatus::Unknown; 3], "tried at second {tried:?}");
+    assert_eq!(
+        unknown,
+        [OutcomeStatus::Unknown; 3],
+        "tried at second {tried:?}"
+    );
     let rests: Vec<u32> = tried.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    assert!((30..45).contains(&rests[0]) && (60..75).contains(&rests[1]), "tried at second {tried:?}");
+    assert!(
+        (30..45).contains(&rests[0]) && (60..75).contains(&rests[1]),
+        "tried at second {tried:?}"
+    );
     world.live(Duration::from_secs(150));
-    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "once it is answered again: {:?}", world.kinds());
+    assert_eq!(
+        world.statuses().last(),
+        Some(&OutcomeStatus::Done),
+        "once it is answered again: {:?}",
+        world.kinds()
+    );
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -134,7 +189,10 @@ fn plan_waits_briefly_for_late_log_ends() {
         world.late_ends = [BrokerId(2)].into();
         world.live(Limits::default().log_end_age_max + Duration::from_secs(1));
         world.kill();
-        assert!(world.proposed.is_empty(), "nothing is planned without it at once");
+        assert!(
+            world.proposed.is_empty(),
+            "nothing is planned without it at once"
+        );
         if arrives {
             world.late_ends.clear();
             world.poll();
@@ -155,21 +213,36 @@ fn dropped_proposal_is_repeated_by_the_next_decision() {
     assert!(!world.proposed.is_empty());
     world.proposed.clear();
     world.event(Event::ProposalDropped);
-    assert!(world.proposed.is_empty(), "the log that is handing over would drop it again, and so on for ever");
+    assert!(
+        world.proposed.is_empty(),
+        "the log that is handing over would drop it again, and so on for ever"
+    );
     world.pass_and_commit(Duration::from_millis(250));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
 
 #[test]
 fn leader_waits_after_planning_for_a_large_cluster() {
-    let limits = Limits { log_end_age_max: Duration::from_millis(1500), ..Limits::default() };
-    let mut world = World::leading(Policy { limits, ..policy(Mode::Auto) });
+    let limits = Limits {
+        log_end_age_max: Duration::from_millis(1500),
+        ..Limits::default()
+    };
+    let mut world = World::leading(Policy {
+        limits,
+        ..policy(Mode::Auto)
+    });
     let one = world.topology.partitions[&partition(0)].clone();
-    world.topology.partitions.extend((6..20_000).map(|number| (partition(number), one.clone())));
+    world
+        .topology
+        .partitions
+        .extend((6..20_000).map(|number| (partition(number), one.clone())));
     world.late_ends = [BrokerId(2)].into();
     world.live(Duration::from_secs(2));
     world.kill();
-    assert!(world.proposed.is_empty(), "a plan was made, and waits for a log end");
+    assert!(
+        world.proposed.is_empty(),
+        "a plan was made, and waits for a log end"
+    );
     world.late_ends.clear();
     world.poll();
     assert!(world.proposed.is_empty(), "the next one rests");

@@ -22,16 +22,26 @@ fn status(world: &mut World) -> StatusView {
 }
 
 fn last(world: &mut World) -> Option<IncidentState> {
-    status(world).incidents.into_iter().next().and_then(|incident| incident.state)
+    status(world)
+        .incidents
+        .into_iter()
+        .next()
+        .and_then(|incident| incident.state)
 }
 
 #[test]
 fn status_shows_the_running_plan_and_its_outcome() {
     let mut world = failing_over();
-    let Some(IncidentState::InFlight(plan)) = last(&mut world) else { panic!("{:?}", last(&mut world)) };
+    let Some(IncidentState::InFlight(plan)) = last(&mut world) else {
+        panic!("{:?}", last(&mut world))
+    };
     for _ in 0..20 {
         world.live(Duration::from_millis(500));
-        if let Some(IncidentState::Executed { plan: acted, status: end }) = last(&mut world) {
+        if let Some(IncidentState::Executed {
+            plan: acted,
+            status: end,
+        }) = last(&mut world)
+        {
             assert_eq!((acted, end), (plan, OutcomeStatus::Done));
             return;
         }
@@ -46,46 +56,76 @@ fn status_shows_the_plan_that_waits_for_approval() {
     world.pass_and_commit(Duration::from_secs(1));
     let offered = status(&mut world).plans.first().map(|plan| plan.digest);
     assert!(offered.is_some());
-    assert_eq!(last(&mut world), offered.map(IncidentState::PendingApproval));
+    assert_eq!(
+        last(&mut world),
+        offered.map(IncidentState::PendingApproval)
+    );
 }
 
 #[test]
 fn status_shows_what_observe_mode_would_do() {
     let mut world = in_mode(Mode::Observe);
     world.kill_and_commit();
-    assert!(matches!(last(&mut world), Some(IncidentState::WouldAct(_))), "{:?}", last(&mut world));
+    assert!(
+        matches!(last(&mut world), Some(IncidentState::WouldAct(_))),
+        "{:?}",
+        last(&mut world)
+    );
 }
 
 #[test]
 fn status_shows_the_leaders_policy_and_that_of_each_node() {
     let mut world = in_mode(Mode::Approve);
     let view = status(&mut world);
-    assert_eq!((view.mode, Some(view.policy)), (Mode::Approve, world.controller.state().policy));
+    assert_eq!(
+        (view.mode, Some(view.policy)),
+        (Mode::Approve, world.controller.state().policy)
+    );
     // Another leader brings its own settings.
     let other = policy(Mode::Auto);
-    let record =
-        record_of_n2(LogTime(1), 1, Term(4), other.digest(), Body::PolicyChanged { settings: other.settings() });
+    let record = record_of_n2(
+        LogTime(1),
+        1,
+        Term(4),
+        other.digest(),
+        Body::PolicyChanged {
+            settings: other.settings(),
+        },
+    );
     let entry = to_canonical_bytes(&record).unwrap();
-    world.event(Event::Committed { index: RaftIndex(1000), entry });
+    world.event(Event::Committed {
+        index: RaftIndex(1000),
+        entry,
+    });
     let view = status(&mut world);
     assert_eq!((view.mode, view.policy), (Mode::Auto, other.digest()));
     let own = policy(Mode::Approve).digest();
-    assert!(view.nodes.iter().all(|node| node.policy == Some(own)), "{:?}", view.nodes);
+    assert!(
+        view.nodes.iter().all(|node| node.policy == Some(own)),
+        "{:?}",
+        view.nodes
+    );
 }
 
 #[test]
 fn status_shows_the_timeout_of_each_broker() {
     let view = status(&mut in_mode(Mode::Observe));
-    assert!(
-        view.brokers.iter().all(|broker| broker.detection.is_some_and(|judged| judged.response_gap < judged.timeout))
-    );
+    assert!(view.brokers.iter().all(|broker| {
+        broker
+            .detection
+            .is_some_and(|judged| judged.response_gap < judged.timeout)
+    }));
 }
 
 #[test]
 fn rebuilt_audit_log_is_recorded_once() {
     let records = |world: &World, node| {
         let rebuilt = Body::AuditLogRebuilt { node: NodeId(node) };
-        world.records.iter().filter(|record| record.body == rebuilt).count()
+        world
+            .records
+            .iter()
+            .filter(|record| record.body == rebuilt)
+            .count()
     };
     let mut world = auto();
     world.event(Event::HistoryRebuilt);

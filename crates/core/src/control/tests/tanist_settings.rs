@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::fixtures::{auto, failing_over, in_mode};
 use super::world::World;
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeView};
+use tanist_model::change::{
+    ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeView,
+};
 use tanist_model::ids::Person;
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::record::Body;
@@ -28,7 +30,9 @@ fn ask(world: &mut World, command: ChangeCommand) -> OperatorResponse {
 }
 
 fn change(answer: OperatorResponse) -> (ChangeId, ChangeView) {
-    let OperatorResponse::Change(view) = answer else { panic!("{answer:?}") };
+    let OperatorResponse::Change(view) = answer else {
+        panic!("{answer:?}")
+    };
     (view.summary.id.unwrap(), *view)
 }
 
@@ -36,17 +40,30 @@ fn change(answer: OperatorResponse) -> (ChangeId, ChangeView) {
 fn observing_trio_acts_after_an_approved_change_of_the_mode() {
     let mut world = in_mode(Mode::Observe);
     let (id, view) = change(ask(&mut world, set("act.mode", "auto")));
-    assert!(matches!(view.summary.status, ChangeStatus::AwaitingApproval { .. }), "{view:?}");
+    assert!(
+        matches!(view.summary.status, ChangeStatus::AwaitingApproval { .. }),
+        "{view:?}"
+    );
     assert_eq!(world.controller.mode(), Mode::Observe);
     let (_, view) = change(ask(&mut world, ChangeCommand::Approve { change: id }));
     assert_eq!(view.summary.status, ChangeStatus::Done);
     assert_eq!(world.controller.mode(), Mode::Auto);
-    let policy = world.records.iter().rev().find_map(|record| match &record.body {
-        Body::PolicyChanged { settings } => Some((Policy::from_settings(settings).unwrap(), record.policy)),
-        _ => None,
-    });
+    let policy = world
+        .records
+        .iter()
+        .rev()
+        .find_map(|record| match &record.body {
+            Body::PolicyChanged { settings } => {
+                Some((Policy::from_settings(settings).unwrap(), record.policy))
+            }
+            _ => None,
+        });
     let (policy, digest) = policy.unwrap();
-    assert_eq!((policy.mode, policy.digest()), (Mode::Auto, digest), "decisions can be replayed");
+    assert_eq!(
+        (policy.mode, policy.digest()),
+        (Mode::Auto, digest),
+        "decisions can be replayed"
+    );
 
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(1));
@@ -57,7 +74,11 @@ fn observing_trio_acts_after_an_approved_change_of_the_mode() {
 fn changed_settings_survive_a_restart_and_only_admins_change_them() {
     let mut old = auto();
     let (id, view) = change(ask(&mut old, set("act.mode", "observe")));
-    assert_eq!(view.summary.status, ChangeStatus::Done, "Tanist may do less without an approval");
+    assert_eq!(
+        view.summary.status,
+        ChangeStatus::Done,
+        "Tanist may do less without an approval"
+    );
     let mut new = auto();
     drop(new.controller.install_state(old.controller.state().clone()));
     assert_eq!(new.controller.mode(), Mode::Observe);
@@ -72,8 +93,14 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
 fn assistants_cannot_suggest_what_people_may_do() {
     let mut world = auto();
     let (name, value) = ("api.roles.bob".to_owned(), Some("admin".to_owned()));
-    let suggestion =
-        ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { name, value, reason: None }, reason: None };
+    let suggestion = ChangeCommand::Suggest {
+        request: ChangeRequest::TanistSetting {
+            name,
+            value,
+            reason: None,
+        },
+        reason: None,
+    };
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
     assert_eq!(ask(&mut world, suggestion), refusal);
 }
@@ -81,7 +108,12 @@ fn assistants_cannot_suggest_what_people_may_do() {
 #[test]
 fn settings_change_only_between_plans() {
     let mut world = failing_over();
-    assert_eq!(world.controller.state().intents.len(), 1, "{:?}", world.kinds());
+    assert_eq!(
+        world.controller.state().intents.len(),
+        1,
+        "{:?}",
+        world.kinds()
+    );
     let busy = OperatorResponse::Refused(RequestRefusal::Busy);
     assert_eq!(ask(&mut world, set("act.mode", "observe")), busy);
     let nothing = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::NothingToChange));
@@ -90,25 +122,56 @@ fn settings_change_only_between_plans() {
 
 #[test]
 fn settings_can_ask_for_the_approval_of_a_second_person() {
-    let approval = ApprovalPolicy { second_person: true };
-    let mut world = World::leading(Policy { approval, ..Policy::default() });
+    let approval = ApprovalPolicy {
+        second_person: true,
+    };
+    let mut world = World::leading(Policy {
+        approval,
+        ..Policy::default()
+    });
     let (id, _) = change(ask(&mut world, set("act.mode", "auto")));
-    let refusal = RequestRefusal::OwnRequest { by: Person("ada".to_owned()) };
-    assert_eq!(ask(&mut world, ChangeCommand::Approve { change: id }), OperatorResponse::Refused(refusal));
-    world.ask_as("bob", 9, RequestBody::Change(ChangeCommand::Approve { change: id }));
+    let refusal = RequestRefusal::OwnRequest {
+        by: Person("ada".to_owned()),
+    };
+    assert_eq!(
+        ask(&mut world, ChangeCommand::Approve { change: id }),
+        OperatorResponse::Refused(refusal)
+    );
+    world.ask_as(
+        "bob",
+        9,
+        RequestBody::Change(ChangeCommand::Approve { change: id }),
+    );
     world.commit();
     assert_eq!(world.controller.mode(), Mode::Auto);
 }
 
 #[test]
 fn two_people_approve_what_an_assistant_suggests_if_the_settings_ask_for_a_second_person() {
-    let approval = ApprovalPolicy { second_person: true };
-    let mut world = World::leading(Policy { approval, ..Policy::default() });
-    let ChangeCommand::Propose { request, .. } = set("act.mode", "auto") else { panic!("not a request") };
-    let (id, _) = change(ask(&mut world, ChangeCommand::Suggest { request, reason: None }));
+    let approval = ApprovalPolicy {
+        second_person: true,
+    };
+    let mut world = World::leading(Policy {
+        approval,
+        ..Policy::default()
+    });
+    let ChangeCommand::Propose { request, .. } = set("act.mode", "auto") else {
+        panic!("not a request")
+    };
+    let (id, _) = change(ask(
+        &mut world,
+        ChangeCommand::Suggest {
+            request,
+            reason: None,
+        },
+    ));
     for (number, person) in [(8, "ada"), (9, "bob")] {
         assert_eq!(world.controller.mode(), Mode::Observe);
-        world.ask_as(person, number, RequestBody::Change(ChangeCommand::Approve { change: id }));
+        world.ask_as(
+            person,
+            number,
+            RequestBody::Change(ChangeCommand::Approve { change: id }),
+        );
         world.commit();
     }
     assert_eq!(world.controller.mode(), Mode::Auto);

@@ -1,11 +1,13 @@
-//! One controller with simulated surroundings: brokers, other nodes and a Raft log. Only the test moves the time.
+//! One controller with simulated surroundings: brokers, other nodes and a Raft log. Only the test
+//! moves the time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::control::event::{
-    Effect, Event, NodeRole, OperationId, PauseFile, PeerMessage, PeerReport, ReadBackResult, StepResult,
+    Effect, Event, NodeRole, OperationId, PauseFile, PeerMessage, PeerReport, ReadBackResult,
+    StepResult,
 };
 use crate::control::planning::PlanningJob;
 use crate::control::state::State;
@@ -15,13 +17,14 @@ use crate::decide::policy::Policy;
 use crate::decide::review::skipped_review;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{
-    BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex, RequestId, Term,
+    BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex,
+    RequestId, Term,
 };
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
 use tanist_model::observation::{
-    ConnectionEvent, Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, ProbeRequest,
-    QuorumReading, TopologyReading,
+    ConnectionEvent, Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
+    PingOutcome, ProbeRequest, QuorumReading, TopologyReading,
 };
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::plan::{Action, PlanDigest, Step};
@@ -38,7 +41,7 @@ pub(super) const TERM: Term = Term(3);
 
 /// The second node cannot reach the broker any more. The third one has not noticed it yet.
 const REFUSED: &str = "n2 sees b1 refused 50ms sent 5s\nn3 sees b1 late 20ms sent 5s\n\
-    n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
+                       n2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 0\n";
 
 /// A step that the controller has sent.
 #[derive(Debug, Clone)]
@@ -183,7 +186,10 @@ impl World {
     }
 
     pub(super) fn now(&self) -> Now {
-        Now { at: Timestamp(1000 * self.ms), wall_ms: self.ms }
+        Now {
+            at: Timestamp(1000 * self.ms),
+            wall_ms: self.ms,
+        }
     }
 
     /// Passes an event to the controller, and keeps the effects.
@@ -207,15 +213,32 @@ impl World {
             match effect {
                 Effect::Propose(entries) => self.proposed.extend(entries),
                 Effect::StoreRecord(kept) => self.records.push(kept.record),
-                Effect::Apply { operation, step, term, within } => {
-                    self.sent.push(Sent { operation, step: *step, term, within });
+                Effect::Apply {
+                    operation,
+                    step,
+                    term,
+                    within,
+                } => {
+                    self.sent.push(Sent {
+                        operation,
+                        step: *step,
+                        term,
+                        within,
+                    });
                 }
                 Effect::ReadBack { operation, .. } => self.read_backs.push(operation),
                 Effect::Plan(job) => self.planning_jobs.push(*job),
                 Effect::Answer { ticket, answer } => self.answers.push((ticket, *answer)),
-                Effect::RequestReview { incident, plan, brief } => self.briefs.push((incident, plan, *brief)),
+                Effect::RequestReview {
+                    incident,
+                    plan,
+                    brief,
+                } => self.briefs.push((incident, plan, *brief)),
                 Effect::Probe(ProbeRequest::Ping(broker)) => self.pinged.push((NodeId(1), broker)),
-                Effect::Send { to, message: PeerMessage::Ping(broker) } => self.pinged.push((to, broker)),
+                Effect::Send {
+                    to,
+                    message: PeerMessage::Ping(broker),
+                } => self.pinged.push((to, broker)),
                 Effect::Notify(alerts) => self.notified.push(alerts),
                 Effect::Warn(message) => self.warned.push(message),
                 Effect::Stop(reason) => self.stopped = Some(reason),
@@ -245,8 +268,15 @@ impl World {
     }
 
     pub(super) fn ask_as(&mut self, person: &str, id: u64, body: RequestBody) {
-        let request = OperatorRequest { id: RequestId(id), by: Person(person.to_owned()), body };
-        self.event(Event::OperatorAsked { ticket: id, request });
+        let request = OperatorRequest {
+            id: RequestId(id),
+            by: Person(person.to_owned()),
+            body,
+        };
+        self.event(Event::OperatorAsked {
+            ticket: id,
+            request,
+        });
     }
 
     /// Commits until nothing is proposed any more.
@@ -260,11 +290,15 @@ impl World {
     pub(super) fn commit_once(&mut self) {
         for entry in std::mem::take(&mut self.proposed) {
             self.raft += 1;
-            self.event(Event::Committed { index: RaftIndex(self.raft), entry });
+            self.event(Event::Committed {
+                index: RaftIndex(self.raft),
+                entry,
+            });
         }
     }
 
-    /// Lets time pass. Every 250 ms, the brokers answer, the other nodes report, and the controller gets a tick.
+    /// Lets time pass. Every 250 ms, the brokers answer, the other nodes report, and the controller
+    /// gets a tick.
     pub(super) fn pass(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 250 {
             self.skip(Duration::from_millis(250));
@@ -299,8 +333,15 @@ impl World {
 
     fn observe(&mut self) {
         for broker in self.alive() {
-            let outcome = PingOutcome::Answered { rtt: Duration::from_millis(1) };
-            self.fact(Fact::Ping { broker, listener: path(), sent_at: self.now().at, outcome });
+            let outcome = PingOutcome::Answered {
+                rtt: Duration::from_millis(1),
+            };
+            self.fact(Fact::Ping {
+                broker,
+                listener: path(),
+                sent_at: self.now().at,
+                outcome,
+            });
         }
         if self.poll_due <= self.ms {
             self.poll_due = self.ms + 1000;
@@ -310,24 +351,61 @@ impl World {
     }
 
     fn alive(&self) -> Vec<BrokerId> {
-        self.topology.brokers.keys().copied().filter(|broker| !self.down.contains(broker)).collect()
+        self.topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| !self.down.contains(broker))
+            .collect()
     }
 
     /// Reads the topology, the log ends and the metadata lag.
     pub(super) fn poll(&mut self) {
         self.report_topology();
-        for broker in self.alive().into_iter().filter(|broker| !self.late_ends.contains(broker)).collect::<Vec<_>>() {
-            let offset = Offset(if self.growing.contains(&broker) { self.ms } else { 1000 });
-            let end = |known: &Partition| LogEnd { offset, leader_epoch: Some(known.leader_epoch) };
-            let log_ends: BTreeMap<_, _> =
-                self.topology.partitions.iter().map(|(id, known)| (*id, end(known))).collect();
+        for broker in self
+            .alive()
+            .into_iter()
+            .filter(|broker| !self.late_ends.contains(broker))
+            .collect::<Vec<_>>()
+        {
+            let offset = Offset(if self.growing.contains(&broker) {
+                self.ms
+            } else {
+                1000
+            });
+            let end = |known: &Partition| LogEnd {
+                offset,
+                leader_epoch: Some(known.leader_epoch),
+            };
+            let log_ends: BTreeMap<_, _> = self
+                .topology
+                .partitions
+                .iter()
+                .map(|(id, known)| (*id, end(known)))
+                .collect();
             let (sent_at, high_watermarks) = (self.now().at, BTreeMap::new());
-            self.fact(Fact::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks }));
+            self.fact(Fact::Offsets(OffsetsReading {
+                broker,
+                sent_at,
+                log_ends,
+                high_watermarks,
+            }));
             if self.log_dirs_read.insert(broker) {
-                let dir = LogDirState { path: "/data".into(), offline: false, volume_bytes: None, cordoned: None };
+                let dir = LogDirState {
+                    path: "/data".into(),
+                    offline: false,
+                    volume_bytes: None,
+                    cordoned: None,
+                };
                 let dirs = vec![dir];
                 let (replica_bytes, replica_dirs) = (BTreeMap::new(), BTreeMap::new());
-                self.fact(Fact::LogDirs(LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs }));
+                self.fact(Fact::LogDirs(LogDirsReading {
+                    broker,
+                    sent_at,
+                    dirs,
+                    replica_bytes,
+                    replica_dirs,
+                }));
             }
         }
         self.metadata_lag();
@@ -336,13 +414,21 @@ impl World {
     /// Reads the topology.
     pub(super) fn report_topology(&mut self) {
         let (topology, sent_at) = (Arc::new(self.topology.clone()), self.now().at);
-        self.fact(Fact::Topology(TopologyReading { topology, sources: BTreeSet::new(), sent_at }));
+        self.fact(Fact::Topology(TopologyReading {
+            topology,
+            sources: BTreeSet::new(),
+            sent_at,
+        }));
     }
 
     /// Reads the metadata lag. Brokers that are down are missing in it.
     pub(super) fn metadata_lag(&mut self) {
         let end = Offset(self.ms);
-        let brokers = self.alive().into_iter().map(|broker| (broker, end)).collect();
+        let brokers = self
+            .alive()
+            .into_iter()
+            .map(|broker| (broker, end))
+            .collect();
         let reading = QuorumReading::sample(9, self.now().at, end, brokers);
         if self.controller_reachable {
             self.fact(Fact::Quorum(reading));
@@ -351,9 +437,17 @@ impl World {
 
     fn receive_reports(&mut self) {
         let reports = parse(&format!("{}{}", self.fixture, self.peers)).0.reports;
-        for from in [NodeId(2), NodeId(3)].into_iter().filter(|from| !self.silent.contains(from)).collect::<Vec<_>>() {
+        for from in [NodeId(2), NodeId(3)]
+            .into_iter()
+            .filter(|from| !self.silent.contains(from))
+            .collect::<Vec<_>>()
+        {
             let mut report = reports[&from].report.clone();
-            for broker in report.brokers.values_mut().filter(|broker| broker.reachability.is_unreachable()) {
+            for broker in report
+                .brokers
+                .values_mut()
+                .filter(|broker| broker.reachability.is_unreachable())
+            {
                 let since = Duration::from_millis(self.ms - self.peers_since);
                 broker.last_success_sent_ago = broker.last_success_sent_ago.map(|ago| ago + since);
             }
@@ -393,8 +487,16 @@ impl World {
     /// Closes a broker's connection, and refuses new ones from this node.
     pub(super) fn lose(&mut self, broker: BrokerId) {
         self.down.insert(broker);
-        for event in [ConnectionEvent::Closed, ConnectionEvent::Refused, ConnectionEvent::Refused] {
-            self.fact(Fact::Connection { broker, listener: path(), event });
+        for event in [
+            ConnectionEvent::Closed,
+            ConnectionEvent::Refused,
+            ConnectionEvent::Refused,
+        ] {
+            self.fact(Fact::Connection {
+                broker,
+                listener: path(),
+                event,
+            });
             self.skip(Duration::from_millis(5));
         }
     }
@@ -404,14 +506,23 @@ impl World {
         self.revive_as("");
     }
 
-    /// Restarts the broker, which copies what it has missed, and changes the reports of the other nodes.
+    /// Restarts the broker, which copies what it has missed, and changes the reports of the other
+    /// nodes.
     pub(super) fn revive_as(&mut self, peers: &'static str) {
         self.down.remove(&VICTIM);
-        for partition in self.topology.partitions.values_mut().filter(|partition| partition.replicas.contains(&VICTIM))
+        for partition in self
+            .topology
+            .partitions
+            .values_mut()
+            .filter(|partition| partition.replicas.contains(&VICTIM))
         {
             partition.isr.insert(VICTIM);
         }
-        self.fact(Fact::Connection { broker: VICTIM, listener: path(), event: ConnectionEvent::Opened });
+        self.fact(Fact::Connection {
+            broker: VICTIM,
+            listener: path(),
+            event: ConnectionEvent::Opened,
+        });
         self.peers_say(peers);
         self.report_topology();
     }
@@ -424,9 +535,17 @@ impl World {
     /// Answers the last step as done, but leaves out some of its partitions.
     pub(super) fn done_but_for(&mut self, unmoved: usize) {
         let step = self.sent.last().unwrap().step.clone();
-        let all: Vec<PartitionId> = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
+        let all: Vec<PartitionId> = step
+            .action
+            .moves()
+            .iter()
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
         self.carry_out(&step, &all[..all.len() - unmoved]);
-        self.answer(StepStatus::Done { applied: all.into_iter().collect(), refused: Vec::new() })
+        self.answer(StepStatus::Done {
+            applied: all.into_iter().collect(),
+            refused: Vec::new(),
+        })
     }
 
     /// Changes these partitions as the step says.
@@ -435,7 +554,11 @@ impl World {
             for id in one.partitions.iter().filter(|id| partitions.contains(id)) {
                 let partition = self.topology.partitions.get_mut(&id).unwrap();
                 let replicas = one.new_replicas.clone();
-                let mut moved = Partition { replicas, leader: Some(one.new_leader), ..partition.clone() };
+                let mut moved = Partition {
+                    replicas,
+                    leader: Some(one.new_leader),
+                    ..partition.clone()
+                };
                 if let Action::RemoveFromIsr { broker, .. } = &step.action {
                     moved.isr.remove(broker);
                 }
@@ -447,8 +570,16 @@ impl World {
     /// Answers the last step.
     pub(super) fn answer(&mut self, status: StepStatus) {
         self.answered = self.sent.len();
-        let result = StepResult { status, message: None, kafka_message: None, open_request: None };
-        self.event(Event::StepFinished { operation: self.sent.last().unwrap().operation, result });
+        let result = StepResult {
+            status,
+            message: None,
+            kafka_message: None,
+            open_request: None,
+        };
+        self.event(Event::StepFinished {
+            operation: self.sent.last().unwrap().operation,
+            result,
+        });
     }
 
     /// Answers the oldest read-back, after a probe has read the topology too.
@@ -457,13 +588,17 @@ impl World {
         self.read_back_alone();
     }
 
-    /// Answers the oldest read-back without a new probe. It begins when the brokers have had some time.
+    /// Answers the oldest read-back without a new probe. It begins when the brokers have had some
+    /// time.
     pub(super) fn read_back_alone(&mut self) {
         while self.read_backs.is_empty() {
             self.tick_after(Duration::from_millis(50));
         }
         let operation = self.read_backs.remove(0);
-        let result = ReadBackResult { topologies: vec![self.topology.clone(); 2], topologies_wanted: 2 };
+        let result = ReadBackResult {
+            topologies: vec![self.topology.clone(); 2],
+            topologies_wanted: 2,
+        };
         self.event(Event::ReadBack { operation, result });
     }
 
@@ -490,8 +625,15 @@ impl World {
     /// Answers the last request to the language model.
     pub(super) fn review(&mut self, answer: ReviewAnswer) {
         let (incident, plan, brief) = self.briefs.last().unwrap().clone();
-        let review = Review { answer, ..skipped_review(&brief, NoReview::Deadline) };
-        self.event(Event::Reviewed { incident, plan, review: Box::new(review) });
+        let review = Review {
+            answer,
+            ..skipped_review(&brief, NoReview::Deadline)
+        };
+        self.event(Event::Reviewed {
+            incident,
+            plan,
+            review: Box::new(review),
+        });
     }
 
     /// Installs the state from another node's snapshot.

@@ -26,11 +26,12 @@ pub(super) enum Step {
 /// Some 20 rounds are enough for most clusters.
 const ROUNDS_MAX: usize = 60;
 
-/// The search considers only a few brokers of each rack for a replica, because there may be hundreds.
+/// The search considers only a few brokers of each rack for a replica, because there may be
+/// hundreds.
 const HOSTS_PER_RACK: usize = 6;
 
-/// What a change of a partition costs at least, relative to the mean load of a broker. It keeps the number of changes
-/// low.
+/// What a change of a partition costs at least, relative to the mean load of a broker. It keeps the
+/// number of changes low.
 const COST_OF_A_CHANGE: i64 = MEAN / 16_384;
 
 /// After so many steps, other brokers may have the least load.
@@ -40,12 +41,22 @@ impl Search<'_> {
     /// Brings the brokers below the limit as far as possible.
     pub(super) fn balance(&mut self, scope: Scope) {
         let goals = scope.goals();
-        let mut level = self.brokers.iter().map(|broker| broker.load.highest(goals)).max().unwrap_or(0);
+        let mut level = self
+            .brokers
+            .iter()
+            .map(|broker| broker.load.highest(goals))
+            .max()
+            .unwrap_or(0);
         for _ in 0..ROUNDS_MAX {
-            // The fullest brokers get closer to the limit together. So if the budget runs out, all of them are better.
+            // The fullest brokers get closer to the limit together. So if the budget runs out, all
+            // of them are better.
             let above = level - self.target;
             let is_last = scope == Scope::Leaders || above < MEAN / 50;
-            level = if is_last { self.target } else { self.target + above / 4 * 3 };
+            level = if is_last {
+                self.target
+            } else {
+                self.target + above / 4 * 3
+            };
             let before = self.excess_load(goals);
             for (broker, steps) in self.steps(level, scope) {
                 self.relieve(broker, steps, level, scope);
@@ -60,15 +71,22 @@ impl Search<'_> {
 
     /// Returns the sum of what the brokers have above the limit.
     fn excess_load(&self, goals: &[Goal]) -> i64 {
-        let excess =
-            |broker: &Broker| goals.iter().map(|goal| (broker.load.of(*goal) - self.target).max(0)).sum::<i64>();
+        let excess = |broker: &Broker| {
+            goals
+                .iter()
+                .map(|goal| (broker.load.of(*goal) - self.target).max(0))
+                .sum::<i64>()
+        };
         self.brokers.iter().map(excess).sum()
     }
 
-    /// Returns the brokers above this level, the fullest first, with all steps that take load off them.
+    /// Returns the brokers above this level, the fullest first, with all steps that take load off
+    /// them.
     fn steps(&self, level: i64, scope: Scope) -> Vec<(usize, Vec<Step>)> {
         let load = |broker: &usize| self.load(*broker).highest(scope.goals());
-        let mut full: Vec<usize> = (0..self.brokers.len()).filter(|broker| level < load(broker)).collect();
+        let mut full: Vec<usize> = (0..self.brokers.len())
+            .filter(|broker| level < load(broker))
+            .collect();
         full.sort_by_key(|broker| Reverse(load(broker)));
         let mut slots: Vec<Option<usize>> = vec![None; self.brokers.len()];
         for (slot, broker) in full.iter().enumerate() {
@@ -76,12 +94,26 @@ impl Search<'_> {
                 *entry = Some(slot);
             }
         }
-        let mut steps: Vec<(usize, Vec<Step>)> = full.into_iter().map(|broker| (broker, Vec::new())).collect();
-        for (partition, found) in self.partitions.iter().enumerate().filter(|(_, placed)| placed.source.movable) {
-            let considered = if scope == Scope::Leaders { 1 } else { found.replicas.len() };
+        let mut steps: Vec<(usize, Vec<Step>)> = full
+            .into_iter()
+            .map(|broker| (broker, Vec::new()))
+            .collect();
+        for (partition, found) in self
+            .partitions
+            .iter()
+            .enumerate()
+            .filter(|(_, placed)| placed.source.movable)
+        {
+            let considered = if scope == Scope::Leaders {
+                1
+            } else {
+                found.replicas.len()
+            };
             for (position, broker) in found.replicas.iter().take(considered).enumerate() {
                 let slot = slots.get(*broker).copied().flatten();
-                let Some((_, list)) = slot.and_then(|slot| steps.get_mut(slot)) else { continue };
+                let Some((_, list)) = slot.and_then(|slot| steps.get_mut(slot)) else {
+                    continue;
+                };
                 if position == 0 {
                     list.push(Step::Lead(partition));
                 }
@@ -93,17 +125,25 @@ impl Search<'_> {
         steps
     }
 
-    /// Takes load off a broker until it is below the level. Steps that cost little for their effect come first.
+    /// Takes load off a broker until it is below the level. Steps that cost little for their effect
+    /// come first.
     fn relieve(&mut self, broker: usize, steps: Vec<Step>, level: i64, scope: Scope) {
         let goals = scope.goals();
         let rate = |step: Step| (self.effect(broker, step, level, goals), Reverse(step));
-        let mut ranked: Vec<(i64, Reverse<Step>)> =
-            steps.into_iter().map(rate).filter(|(effect, _)| 0 < *effect).collect();
+        let mut ranked: Vec<(i64, Reverse<Step>)> = steps
+            .into_iter()
+            .map(rate)
+            .filter(|(effect, _)| 0 < *effect)
+            .collect();
         ranked.sort_unstable_by(|one, other| other.cmp(one));
         let mut hosts = Vec::new();
         for (count, (_, Reverse(step))) in ranked.into_iter().enumerate() {
             let load = self.load(broker);
-            let missed: Vec<Goal> = goals.iter().copied().filter(|goal| level < load.of(*goal)).collect();
+            let missed: Vec<Goal> = goals
+                .iter()
+                .copied()
+                .filter(|goal| level < load.of(*goal))
+                .collect();
             if missed.is_empty() {
                 return;
             }
@@ -123,56 +163,87 @@ impl Search<'_> {
     /// Rates how much of the load above the level a step removes, relative to what else it moves.
     fn effect(&self, broker: usize, step: Step, level: i64, goals: &[Goal]) -> i64 {
         let partition = self.partitions.get(step.partition());
-        let Some((partition, position)) = partition.and_then(|found| Some((found, found.position(broker)?))) else {
+        let Some((partition, position)) =
+            partition.and_then(|found| Some((found, found.position(broker)?)))
+        else {
             return 0;
         };
         let (moved, copied) = match step {
             Step::Lead(_) if position != 0 => return 0,
             Step::Lead(_) => (partition.leadership(), 0),
-            Step::Move(_) => (partition.share(position), partition.share(position).of(Goal::Disk)),
+            Step::Move(_) => (
+                partition.share(position),
+                partition.share(position).of(Goal::Disk),
+            ),
         };
         let load = self.load(broker);
-        let useful: i64 = goals.iter().map(|goal| moved.of(*goal).min((load.of(*goal) - level).max(0))).sum();
+        let useful: i64 = goals
+            .iter()
+            .map(|goal| moved.of(*goal).min((load.of(*goal) - level).max(0)))
+            .sum();
         let total: i64 = Goal::ALL.iter().map(|goal| moved.of(*goal)).sum();
         // The scale keeps small differences.
         useful.saturating_mul(1 << 20) / (copied + (total - useful) + COST_OF_A_CHANGE)
     }
 
     /// Returns the brokers that can take over, each with the gain.
-    pub(super) fn choices(&self, broker: usize, step: Step, hosts: &[usize]) -> Vec<(i64, Reverse<usize>)> {
-        let Some(found) = self.partitions.get(step.partition()) else { return Vec::new() };
-        let Some(position) = found.position(broker) else { return Vec::new() };
+    pub(super) fn choices(
+        &self,
+        broker: usize,
+        step: Step,
+        hosts: &[usize],
+    ) -> Vec<(i64, Reverse<usize>)> {
+        let Some(found) = self.partitions.get(step.partition()) else {
+            return Vec::new();
+        };
+        let Some(position) = found.position(broker) else {
+            return Vec::new();
+        };
         let gain = |to: usize, load: Load| Some((self.gain(broker, to, load)?, Reverse(to)));
         match step {
             Step::Lead(_) if position != 0 => Vec::new(),
             Step::Lead(_) => {
-                let followers = found.replicas.iter().filter(|other| **other != broker && self.may_lead(**other));
-                followers.filter_map(|follower| gain(*follower, found.leadership())).collect()
+                let followers = found
+                    .replicas
+                    .iter()
+                    .filter(|other| **other != broker && self.may_lead(**other));
+                followers
+                    .filter_map(|follower| gain(*follower, found.leadership()))
+                    .collect()
             }
             Step::Move(partition) => {
-                let able = hosts.iter().filter(|host| self.may_take_over(partition, position, **host));
-                able.filter_map(|host| gain(*host, found.share(position))).collect()
+                let able = hosts
+                    .iter()
+                    .filter(|host| self.may_take_over(partition, position, **host));
+                able.filter_map(|host| gain(*host, found.share(position)))
+                    .collect()
             }
         }
     }
 
     pub(super) fn take(&mut self, broker: usize, step: Step, to: usize) {
-        let Some(found) = self.partitions.get(step.partition()) else { return };
+        let Some(found) = self.partitions.get(step.partition()) else {
+            return;
+        };
         let mut replicas = found.replicas.clone();
         match step {
             Step::Lead(_) => {
                 // The others keep their order.
-                let first = found.position(to).and_then(|position| replicas.get_mut(..=position));
+                let first = found
+                    .position(to)
+                    .and_then(|position| replicas.get_mut(..=position));
                 first.into_iter().for_each(|first| first.rotate_right(1));
             }
-            Step::Move(_) => {
-                replicas.iter_mut().filter(|replica| **replica == broker).for_each(|replica| *replica = to)
-            }
+            Step::Move(_) => replicas
+                .iter_mut()
+                .filter(|replica| **replica == broker)
+                .for_each(|replica| *replica = to),
         }
         self.set_replicas(step.partition(), replicas);
     }
 
-    /// Takes two steps at once for each broker that no single step helps: the second one makes room for the first.
+    /// Takes two steps at once for each broker that no single step helps: the second one makes room
+    /// for the first.
     fn exchange(&mut self, scope: Scope) -> bool {
         if self.tries_left == 0 {
             return false;
@@ -186,11 +257,16 @@ impl Search<'_> {
         for broker in full {
             let mut best: Option<(i64, Step, usize, Step, usize)> = None;
             for first in steps.get(&broker).into_iter().flatten() {
-                if self.tries_left == 0 || self.effect(broker, *first, self.target, scope.goals()) == 0 {
+                if self.tries_left == 0
+                    || self.effect(broker, *first, self.target, scope.goals()) == 0
+                {
                     continue;
                 }
                 for (gain, Reverse(host)) in self.choices(broker, *first, &hosts) {
-                    let before = self.partitions.get(first.partition()).map(|found| found.replicas.clone());
+                    let before = self
+                        .partitions
+                        .get(first.partition())
+                        .map(|found| found.replicas.clone());
                     let copied = self.copied(broker, *first, host);
                     self.take(broker, *first, host);
                     for second in steps.get(&host).into_iter().flatten() {
@@ -199,7 +275,8 @@ impl Search<'_> {
                         }
                         self.tries_left = self.tries_left.saturating_sub(1);
                         for (more, Reverse(to)) in self.choices(host, *second, &hosts) {
-                            let cost = (copied + self.copied(host, *second, to)).max(0) + COST_OF_A_CHANGE;
+                            let cost =
+                                (copied + self.copied(host, *second, to)).max(0) + COST_OF_A_CHANGE;
                             let rate = (gain + more) / cost;
                             if 0 < rate && best.is_none_or(|(other, ..)| other < rate) {
                                 best = Some((rate, *first, host, *second, to));
@@ -218,41 +295,63 @@ impl Search<'_> {
         changed
     }
 
-    /// Returns how much more Kafka has to copy after a step, relative to the mean disk usage of a broker.
+    /// Returns how much more Kafka has to copy after a step, relative to the mean disk usage of a
+    /// broker.
     fn copied(&self, broker: usize, step: Step, to: usize) -> i64 {
         match (step, self.partitions.get(step.partition())) {
             (Step::Move(_), Some(found)) => {
-                let bytes =
-                    |broker: usize| if found.original.contains(&broker) { 0 } else { found.share(1).of(Goal::Disk) };
+                let bytes = |broker: usize| {
+                    if found.original.contains(&broker) {
+                        0
+                    } else {
+                        found.share(1).of(Goal::Disk)
+                    }
+                };
                 bytes(to) - bytes(broker)
             }
             (Step::Lead(_), _) | (_, None) => 0,
         }
     }
 
-    /// Returns whether a broker can replace the one at this position. The partition keeps at least as many racks.
+    /// Returns whether a broker can replace the one at this position. The partition keeps at least
+    /// as many racks.
     pub(super) fn may_take_over(&self, partition: usize, position: usize, host: usize) -> bool {
-        let Some(found) = self.partitions.get(partition) else { return false };
-        let Some(source) = found.replicas.get(position) else { return false };
-        let others = || found.replicas.iter().filter(|broker| *broker != source).map(|broker| self.rack(*broker));
+        let Some(found) = self.partitions.get(partition) else {
+            return false;
+        };
+        let Some(source) = found.replicas.get(position) else {
+            return false;
+        };
+        let others = || {
+            found
+                .replicas
+                .iter()
+                .filter(|broker| *broker != source)
+                .map(|broker| self.rack(*broker))
+        };
         let (old, new) = (self.rack(*source), self.rack(host));
         (new == old || !others().any(|rack| rack == new) || others().any(|rack| rack == old))
             && (position != 0 || self.may_lead(host))
             && self.may_host(partition, host)
     }
 
-    /// Returns whether a broker can take a replica of this partition: it has none yet, and enough space.
+    /// Returns whether a broker can take a replica of this partition: it has none yet, and enough
+    /// space.
     pub(super) fn may_host(&self, partition: usize, broker: usize) -> bool {
-        let (Some(partition), Some(capacity)) = (self.partitions.get(partition), self.brokers.get(broker)) else {
+        let (Some(partition), Some(capacity)) =
+            (self.partitions.get(partition), self.brokers.get(broker))
+        else {
             return false;
         };
         let bytes = partition.source.bytes;
         let fits = bytes <= capacity.free_bytes && bytes <= self.budget_bytes;
-        capacity.usable && !partition.replicas.contains(&broker) && (fits || partition.original.contains(&broker))
+        capacity.usable
+            && !partition.replicas.contains(&broker)
+            && (fits || partition.original.contains(&broker))
     }
 
-    /// Returns the brokers of each rack that can take most: those with the least load, and those with the least load
-    /// for the goals that a broker misses.
+    /// Returns the brokers of each rack that can take most: those with the least load, and those
+    /// with the least load for the goals that a broker misses.
     fn hosts(&self, missed: &[Goal]) -> Vec<usize> {
         let of_missed = |load: Load| missed.iter().map(|goal| load.of(*goal)).sum();
         let mut hosts = self.least_loaded(|load| self.penalty(load));
@@ -263,12 +362,20 @@ impl Search<'_> {
     }
 
     fn least_loaded(&self, rate: impl Fn(Load) -> i64) -> Vec<usize> {
-        let receiving = self.brokers.iter().enumerate().filter(|(_, broker)| broker.usable);
-        let mut hosts: Vec<(usize, i64, usize)> =
-            receiving.map(|(host, broker)| (broker.rack, rate(broker.load), host)).collect();
+        let receiving = self
+            .brokers
+            .iter()
+            .enumerate()
+            .filter(|(_, broker)| broker.usable);
+        let mut hosts: Vec<(usize, i64, usize)> = receiving
+            .map(|(host, broker)| (broker.rack, rate(broker.load), host))
+            .collect();
         hosts.sort_unstable();
         let racks = hosts.chunk_by(|(rack, ..), (next, ..)| rack == next);
-        racks.flat_map(|rack| rack.iter().take(HOSTS_PER_RACK)).map(|(.., host)| *host).collect()
+        racks
+            .flat_map(|rack| rack.iter().take(HOSTS_PER_RACK))
+            .map(|(.., host)| *host)
+            .collect()
     }
 }
 
@@ -289,7 +396,8 @@ impl Scope {
     }
 }
 
-/// Returns what copying this many bytes costs, in MiB. Each move costs at least 1, so that few partitions change.
+/// Returns what copying this many bytes costs, in MiB. Each move costs at least 1, so that few
+/// partitions change.
 pub(super) fn cost(bytes: u64) -> i64 {
     i64::try_from(bytes >> 20).unwrap_or(i64::MAX - 1) + 1
 }

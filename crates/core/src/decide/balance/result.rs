@@ -17,49 +17,83 @@ impl Search<'_> {
     /// Returns no moves if they would hardly improve the cluster and repair nothing.
     pub(super) fn into_improvement(self) -> Balance {
         let balance = self.into_balance();
-        let is_better = balance.goals.iter().any(|goal| goal.after_percent < goal.before_percent);
+        let is_better = balance
+            .goals
+            .iter()
+            .any(|goal| goal.after_percent < goal.before_percent);
         if is_better || balance.moves.iter().any(|moved| moved.repairs.is_some()) {
             return balance;
         }
-        let unchanged = |goal: GoalProgress| GoalProgress { after_percent: goal.before_percent, ..goal };
-        Balance { moves: Vec::new(), goals: balance.goals.into_iter().map(unchanged).collect(), ..balance }
+        let unchanged = |goal: GoalProgress| GoalProgress {
+            after_percent: goal.before_percent,
+            ..goal
+        };
+        Balance {
+            moves: Vec::new(),
+            goals: balance.goals.into_iter().map(unchanged).collect(),
+            ..balance
+        }
     }
 
     pub(super) fn into_balance(mut self) -> Balance {
         let end: Vec<Load> = self.brokers.iter().map(|broker| broker.load).collect();
-        let goals = Goal::ALL.into_iter().filter(|goal| self.matters(*goal)).filter_map(|goal| {
-            let after_percent = self.fullest_percent(goal, &end)?;
-            let before_percent = self.fullest_percent(goal, &self.start).unwrap_or(after_percent);
-            Some(GoalProgress { goal, before_percent, after_percent })
-        });
+        let goals = Goal::ALL
+            .into_iter()
+            .filter(|goal| self.matters(*goal))
+            .filter_map(|goal| {
+                let after_percent = self.fullest_percent(goal, &end)?;
+                let before_percent = self
+                    .fullest_percent(goal, &self.start)
+                    .unwrap_or(after_percent);
+                Some(GoalProgress {
+                    goal,
+                    before_percent,
+                    after_percent,
+                })
+            });
         let goals = goals.collect();
         let oversized = self.partitions.iter().flat_map(|partition| {
             let of_goal = |goal| {
                 let percent = self.leader_percent(partition, goal)?;
-                Some(OversizedPartition { partition: partition.source.id, goal, percent })
+                Some(OversizedPartition {
+                    partition: partition.source.id,
+                    goal,
+                    percent,
+                })
             };
             Goal::ALL.into_iter().filter_map(of_goal)
         });
         let oversized = oversized.collect();
-        Balance { moves: self.ordered_moves(), goals, oversized }
+        Balance {
+            moves: self.ordered_moves(),
+            goals,
+            oversized,
+        }
     }
 
     /// Gives partitions their old replicas back if no broker gets above the limit by that.
     pub(super) fn undo_needless(&mut self) {
-        let changes = (0..self.partitions.len()).filter(|partition| !self.repaired.contains_key(partition));
+        let changes =
+            (0..self.partitions.len()).filter(|partition| !self.repaired.contains_key(partition));
         let mut changes: Vec<(u64, usize, NewReplicas)> = changes
             .filter_map(|partition| {
-                self.change(partition).map(|change| (change.result.copied_bytes, partition, change))
+                self.change(partition)
+                    .map(|change| (change.result.copied_bytes, partition, change))
             })
             .collect();
         changes.sort_by_key(|(copied_bytes, partition, _)| (Reverse(*copied_bytes), *partition));
         for (_, partition, change) in changes {
             let stays_within_limit = |(broker, added): &(usize, Load)| {
                 let load = self.load(*broker);
-                Goal::ALL.iter().all(|goal| 0 <= added.of(*goal) || load.of(*goal) - added.of(*goal) <= self.target)
+                Goal::ALL.iter().all(|goal| {
+                    0 <= added.of(*goal) || load.of(*goal) - added.of(*goal) <= self.target
+                })
             };
             if change.effect.iter().all(stays_within_limit) {
-                let original = self.partitions.get(partition).map(|found| found.original.clone());
+                let original = self
+                    .partitions
+                    .get(partition)
+                    .map(|found| found.original.clone());
                 self.set_replicas(partition, original.unwrap_or_default());
             }
         }
@@ -67,21 +101,35 @@ impl Search<'_> {
 
     /// Returns the repairs, and then the moves with the highest gain per copied byte.
     fn ordered_moves(&mut self) -> Vec<ReplicaMove> {
-        let changes: Vec<NewReplicas> =
-            (0..self.partitions.len()).filter_map(|partition| self.change(partition)).collect();
+        let changes: Vec<NewReplicas> = (0..self.partitions.len())
+            .filter_map(|partition| self.change(partition))
+            .collect();
         for (broker, load) in self.brokers.iter_mut().zip(&self.start) {
             broker.load = *load;
         }
         let rate = |search: &Self, change: &NewReplicas| {
-            let gain: i64 = change.effect.iter().map(|(broker, load)| search.drop_in_penalty(*broker, *load)).sum();
-            (change.result.repairs.is_some(), rough(gain / cost(change.result.copied_bytes)))
+            let gain: i64 = change
+                .effect
+                .iter()
+                .map(|(broker, load)| search.drop_in_penalty(*broker, *load))
+                .sum();
+            (
+                change.result.repairs.is_some(),
+                rough(gain / cost(change.result.copied_bytes)),
+            )
         };
-        let mut waiting: BinaryHeap<((bool, i64), Reverse<usize>)> =
-            changes.iter().enumerate().map(|(position, change)| (rate(self, change), Reverse(position))).collect();
+        let mut waiting: BinaryHeap<((bool, i64), Reverse<usize>)> = changes
+            .iter()
+            .enumerate()
+            .map(|(position, change)| (rate(self, change), Reverse(position)))
+            .collect();
         let mut order = Vec::with_capacity(changes.len());
         while let Some((_, Reverse(position))) = waiting.pop() {
-            let Some(change) = changes.get(position) else { continue };
-            // The moves before this one changed the loads. If another move is better now, this one waits.
+            let Some(change) = changes.get(position) else {
+                continue;
+            };
+            // The moves before this one changed the loads. If another move is better now, this one
+            // waits.
             let now = (rate(self, change), Reverse(position));
             if waiting.peek().is_some_and(|next| now < *next) {
                 waiting.push(now);
@@ -108,13 +156,27 @@ impl Search<'_> {
             return None;
         }
         let ids = |replicas: &[usize]| {
-            replicas.iter().filter_map(|broker| self.brokers.get(*broker)).map(|broker| broker.id).collect()
+            replicas
+                .iter()
+                .filter_map(|broker| self.brokers.get(*broker))
+                .map(|broker| broker.id)
+                .collect()
         };
-        let copies = partition.replicas.iter().filter(|broker| !partition.original.contains(broker)).count();
-        let copies = if partition.original.is_empty() { 0 } else { u64::try_from(copies).unwrap_or(u64::MAX) };
+        let copies = partition
+            .replicas
+            .iter()
+            .filter(|broker| !partition.original.contains(broker))
+            .count();
+        let copies = if partition.original.is_empty() {
+            0
+        } else {
+            u64::try_from(copies).unwrap_or(u64::MAX)
+        };
         let mut before = partition.clone();
         before.replicas.clone_from(&partition.original);
-        let lost = before.shares().map(|(broker, load)| (broker, Load::default() - load));
+        let lost = before
+            .shares()
+            .map(|(broker, load)| (broker, Load::default() - load));
         let mut effect: Vec<(usize, Load)> = Vec::with_capacity(4);
         for (broker, load) in partition.shares().chain(lost) {
             match effect.iter_mut().find(|(other, _)| *other == broker) {
@@ -133,7 +195,8 @@ impl Search<'_> {
     }
 }
 
-/// Rounds a number to its first four binary digits. Otherwise, moves would change places all the time.
+/// Rounds a number to its first four binary digits. Otherwise, moves would change places all the
+/// time.
 fn rough(value: i64) -> i64 {
     let digits = value.unsigned_abs().checked_ilog2().unwrap_or(0);
     let cut = digits.saturating_sub(3);

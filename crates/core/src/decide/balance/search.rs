@@ -6,7 +6,8 @@ use std::ops::{Add, Sub};
 use super::{BalanceInput, BalanceLimits, BrokenRule, BrokerCapacity, Goal, PlacedPartition};
 use tanist_model::ids::{BrokerId, Rack};
 
-/// The mean load of a broker for each goal. Relative loads make the goals comparable, and they cannot overflow.
+/// The mean load of a broker for each goal. Relative loads make the goals comparable, and they
+/// cannot overflow.
 pub(super) const MEAN: i64 = 1 << 18;
 
 /// How much load a broker may have: 10 % more than the mean.
@@ -23,8 +24,8 @@ const ABOVE_LIMIT_MAX: i64 = 64 * MEAN;
 /// A load above the limit counts this much more than one below it.
 const WEIGHT_ABOVE_LIMIT: i64 = 100;
 
-/// Small clusters need pairs of steps because their partitions are large relative to a broker. In large clusters, the
-/// search must end in time.
+/// Small clusters need pairs of steps because their partitions are large relative to a broker. In
+/// large clusters, the search must end in time.
 const TRIES_MAX: u32 = 300_000;
 
 /// What a broker, replica or leader carries, relative to [`MEAN`].
@@ -44,8 +45,8 @@ pub(super) struct Broker {
     /// Whether it may lead more partitions.
     pub(super) may_lead: bool,
     pub(super) load: Load,
-    /// How many bytes the broker may still receive. What leaves the broker does not count, because moves may run at
-    /// the same time.
+    /// How many bytes the broker may still receive. What leaves the broker does not count, because
+    /// moves may run at the same time.
     pub(super) free_bytes: u64,
     /// How many bytes must leave before the disk is within its limit.
     pub(super) excess_bytes: u64,
@@ -100,10 +101,17 @@ impl<'a> Search<'a> {
     ) -> Self {
         let positions = positions(cluster);
         let mut brokers = brokers(cluster, &positions, limits);
-        let mut partitions: Vec<Partition<'a>> = Vec::with_capacity(cluster.partitions.len() + new.len());
-        let existing = cluster.partitions.iter().map(|source| (source, source.replicas.as_slice()));
+        let mut partitions: Vec<Partition<'a>> =
+            Vec::with_capacity(cluster.partitions.len() + new.len());
+        let existing = cluster
+            .partitions
+            .iter()
+            .map(|source| (source, source.replicas.as_slice()));
         for (source, replicas) in existing.chain(new.iter().map(|source| (source, [].as_slice()))) {
-            let replicas: Vec<usize> = replicas.iter().filter_map(|id| positions.get(id).copied()).collect();
+            let replicas: Vec<usize> = replicas
+                .iter()
+                .filter_map(|id| positions.get(id).copied())
+                .collect();
             partitions.push(Partition {
                 source,
                 original: replicas.clone(),
@@ -120,12 +128,21 @@ impl<'a> Search<'a> {
                 if let Some(broker) = brokers.get_mut(broker) {
                     broker.load = broker.load + load;
                     let bytes = partition.source.bytes;
-                    broker.excess_bytes = broker.excess_bytes.saturating_add(bytes.saturating_sub(broker.free_bytes));
+                    broker.excess_bytes = broker
+                        .excess_bytes
+                        .saturating_add(bytes.saturating_sub(broker.free_bytes));
                     broker.free_bytes = broker.free_bytes.saturating_sub(bytes);
                 }
             }
         }
-        let fullest = |goal: Goal| brokers.iter().map(|broker| broker.load.of(goal)).max().unwrap_or(0).max(LIMIT);
+        let fullest = |goal: Goal| {
+            brokers
+                .iter()
+                .map(|broker| broker.load.of(goal))
+                .max()
+                .unwrap_or(0)
+                .max(LIMIT)
+        };
         Self {
             start: brokers.iter().map(|broker| broker.load).collect(),
             repaired: BTreeMap::new(),
@@ -146,7 +163,9 @@ impl<'a> Search<'a> {
 
     /// Changes the replicas of a partition, and the load of the brokers with it.
     pub(super) fn set_replicas(&mut self, partition: usize, replicas: Vec<usize>) {
-        let Some(partition) = self.partitions.get_mut(partition) else { return };
+        let Some(partition) = self.partitions.get_mut(partition) else {
+            return;
+        };
         for (broker, load) in partition.shares() {
             if let Some(broker) = self.brokers.get_mut(broker) {
                 broker.load = broker.load - load;
@@ -160,13 +179,22 @@ impl<'a> Search<'a> {
         }
         let bytes = partition.source.bytes;
         let is_copy = |broker: &&usize| !partition.original.contains(broker);
-        for gone in before.iter().filter(|broker| !partition.replicas.contains(broker)).filter(is_copy) {
+        for gone in before
+            .iter()
+            .filter(|broker| !partition.replicas.contains(broker))
+            .filter(is_copy)
+        {
             self.budget_bytes = self.budget_bytes.saturating_add(bytes);
             if let Some(broker) = self.brokers.get_mut(*gone) {
                 broker.free_bytes = broker.free_bytes.saturating_add(bytes);
             }
         }
-        for added in partition.replicas.iter().filter(|broker| !before.contains(broker)).filter(is_copy) {
+        for added in partition
+            .replicas
+            .iter()
+            .filter(|broker| !before.contains(broker))
+            .filter(is_copy)
+        {
             self.budget_bytes = self.budget_bytes.saturating_sub(bytes);
             if let Some(broker) = self.brokers.get_mut(*added) {
                 broker.free_bytes = broker.free_bytes.saturating_sub(bytes);
@@ -174,8 +202,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns how much better the cluster becomes if this load moves to another broker. `None` if the other broker
-    /// would become fuller than the fullest one was.
+    /// Returns how much better the cluster becomes if this load moves to another broker. `None` if
+    /// the other broker would become fuller than the fullest one was.
     pub(super) fn gain(&self, from: usize, to: usize, load: Load) -> Option<i64> {
         let (from, to) = (self.brokers.get(from)?.load, self.brokers.get(to)?.load);
         let then = to + load;
@@ -197,11 +225,16 @@ impl<'a> Search<'a> {
     }
 
     pub(super) fn load(&self, broker: usize) -> Load {
-        self.brokers.get(broker).map(|broker| broker.load).unwrap_or_default()
+        self.brokers
+            .get(broker)
+            .map(|broker| broker.load)
+            .unwrap_or_default()
     }
 
     pub(super) fn may_lead(&self, broker: usize) -> bool {
-        self.brokers.get(broker).is_some_and(|broker| broker.may_lead)
+        self.brokers
+            .get(broker)
+            .is_some_and(|broker| broker.may_lead)
     }
 
     pub(super) fn rack(&self, broker: usize) -> Option<usize> {
@@ -209,7 +242,10 @@ impl<'a> Search<'a> {
     }
 
     pub(super) fn racks(&self, replicas: &[usize]) -> BTreeSet<usize> {
-        replicas.iter().filter_map(|broker| self.rack(*broker)).collect()
+        replicas
+            .iter()
+            .filter_map(|broker| self.rack(*broker))
+            .collect()
     }
 
     /// Returns whether a broker had enough load before the search to make a difference.
@@ -218,7 +254,8 @@ impl<'a> Search<'a> {
         self.start.iter().any(|load| MEAN * 9 / 10 <= load.of(goal))
     }
 
-    /// Returns the load of the fullest broker in percent of the mean. `None` if no broker has any load.
+    /// Returns the load of the fullest broker in percent of the mean. `None` if no broker has any
+    /// load.
     pub(super) fn fullest_percent(&self, goal: Goal, loads: &[Load]) -> Option<u64> {
         let may_have = |broker: &Broker| match goal {
             Goal::BytesIn | Goal::Disk => broker.usable,
@@ -234,7 +271,9 @@ impl<'a> Search<'a> {
     /// Returns the share of a broker's mean load that a partition's leader has.
     pub(super) fn leader_percent(&self, partition: &Partition<'_>, goal: Goal) -> Option<u64> {
         let load = partition.shares().next()?.1.of(goal);
-        (self.target < load).then(|| u64::try_from(load * 100 / MEAN).ok()).flatten()
+        (self.target < load)
+            .then(|| u64::try_from(load * 100 / MEAN).ok())
+            .flatten()
     }
 }
 
@@ -243,15 +282,28 @@ impl Partition<'_> {
     pub(super) fn shares(&self) -> impl Iterator<Item = (usize, Load)> + '_ {
         let leader = self.leadership();
         let share = move |(position, broker): (usize, &usize)| {
-            (*broker, if position == 0 { self.replica + leader } else { self.replica })
+            (
+                *broker,
+                if position == 0 {
+                    self.replica + leader
+                } else {
+                    self.replica
+                },
+            )
         };
         self.replicas.iter().enumerate().map(share)
     }
 
     /// Returns what a broker gets in addition if it leads the partition.
     pub(super) fn leadership(&self) -> Load {
-        let followers = i64::try_from(self.replicas.len()).unwrap_or(i64::MAX).saturating_sub(1).max(0);
-        Load { bytes_out: self.leader.bytes_out + self.follower.bytes_out * followers, ..self.leader }
+        let followers = i64::try_from(self.replicas.len())
+            .unwrap_or(i64::MAX)
+            .saturating_sub(1)
+            .max(0);
+        Load {
+            bytes_out: self.leader.bytes_out + self.follower.bytes_out * followers,
+            ..self.leader
+        }
     }
 
     pub(super) fn position(&self, broker: usize) -> Option<usize> {
@@ -260,7 +312,11 @@ impl Partition<'_> {
 
     /// Returns what moves with the replica at this position.
     pub(super) fn share(&self, position: usize) -> Load {
-        if position == 0 { self.replica + self.leadership() } else { self.replica }
+        if position == 0 {
+            self.replica + self.leadership()
+        } else {
+            self.replica
+        }
     }
 }
 
@@ -307,25 +363,40 @@ impl Sub for Load {
 
 /// Numbers the brokers by ID. Replica lists may name brokers that are not registered.
 fn positions(cluster: &BalanceInput) -> BTreeMap<BrokerId, usize> {
-    let named = cluster.partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
+    let named = cluster
+        .partitions
+        .iter()
+        .flat_map(|partition| partition.replicas.iter().copied());
     let mut ids: BTreeSet<BrokerId> = cluster.brokers.keys().copied().collect();
     ids.extend(named);
     ids.into_iter().zip(0..).collect()
 }
 
-fn brokers(cluster: &BalanceInput, ids: &BTreeMap<BrokerId, usize>, limits: &BalanceLimits) -> Vec<Broker> {
-    let names: BTreeSet<Option<&Rack>> = cluster.brokers.values().map(|broker| broker.rack.as_ref()).collect();
+fn brokers(
+    cluster: &BalanceInput,
+    ids: &BTreeMap<BrokerId, usize>,
+    limits: &BalanceLimits,
+) -> Vec<Broker> {
+    let names: BTreeSet<Option<&Rack>> = cluster
+        .brokers
+        .values()
+        .map(|broker| broker.rack.as_ref())
+        .collect();
     let racks: BTreeMap<Option<&Rack>, usize> = names.into_iter().zip(0..).collect();
     let broker = |id: &BrokerId| {
         let known: Option<&BrokerCapacity> = cluster.brokers.get(id);
         let usable = |disk: u64| disk / 100 * u64::from(limits.disk_percent_max);
         Broker {
             id: *id,
-            rack: known.and_then(|broker| racks.get(&broker.rack.as_ref()).copied()).unwrap_or(racks.len()),
+            rack: known
+                .and_then(|broker| racks.get(&broker.rack.as_ref()).copied())
+                .unwrap_or(racks.len()),
             usable: known.is_some_and(|broker| broker.usable),
             may_lead: known.is_some_and(|broker| broker.usable && broker.may_lead),
             load: Load::default(),
-            free_bytes: known.and_then(|broker| broker.disk_bytes).map_or(u64::MAX, usable),
+            free_bytes: known
+                .and_then(|broker| broker.disk_bytes)
+                .map_or(u64::MAX, usable),
             excess_bytes: 0,
         }
     };
@@ -349,7 +420,9 @@ impl Scales {
         let (mut bytes_in, mut bytes_out, mut disk, mut leaders) = (0, 0, 0, 0);
         for partition in partitions {
             // A new partition counts as one that has a single replica.
-            let replicas = i128::try_from(partition.replicas.len()).unwrap_or(i128::MAX).max(1);
+            let replicas = i128::try_from(partition.replicas.len())
+                .unwrap_or(i128::MAX)
+                .max(1);
             let source = partition.source;
             bytes_in += replicas * i128::from(source.bytes_in_per_sec);
             bytes_out += consumed(source) + (replicas - 1) * i128::from(source.bytes_in_per_sec);
@@ -359,18 +432,32 @@ impl Scales {
             leading.extend(partition.replicas.first());
         }
         let count = |may_have: fn(&Broker) -> bool, has_load: &BTreeSet<usize>| {
-            let counted = brokers.iter().enumerate().filter(|(at, broker)| may_have(broker) || has_load.contains(at));
+            let counted = brokers
+                .iter()
+                .enumerate()
+                .filter(|(at, broker)| may_have(broker) || has_load.contains(at));
             i128::try_from(counted.count()).unwrap_or(i128::MAX)
         };
         let brokers_with_replicas = count(|broker| broker.usable, &used);
         let leading_brokers = count(|broker| broker.may_lead, &leading);
-        let at_least =
-            |total: i128, least: i128| if small_loads == SmallLoads::Ignore { total.max(least) } else { total };
+        let at_least = |total: i128, least: i128| {
+            if small_loads == SmallLoads::Ignore {
+                total.max(least)
+            } else {
+                total
+            }
+        };
         Self {
             brokers: brokers_with_replicas,
             leading_brokers,
-            bytes_in: at_least(bytes_in, i128::from(NEGLIGIBLE_BYTES_PER_SEC) * brokers_with_replicas),
-            bytes_out: at_least(bytes_out, i128::from(NEGLIGIBLE_BYTES_PER_SEC) * leading_brokers),
+            bytes_in: at_least(
+                bytes_in,
+                i128::from(NEGLIGIBLE_BYTES_PER_SEC) * brokers_with_replicas,
+            ),
+            bytes_out: at_least(
+                bytes_out,
+                i128::from(NEGLIGIBLE_BYTES_PER_SEC) * leading_brokers,
+            ),
             disk: at_least(disk, NEGLIGIBLE_DISK_BYTES * brokers_with_replicas),
             leaders,
         }
@@ -378,7 +465,9 @@ impl Scales {
 
     fn apply(&self, partition: &mut Partition<'_>) {
         let relative = |value: i128, brokers: i128, total: i128| {
-            let scaled = value.saturating_mul(i128::from(MEAN)).saturating_mul(brokers);
+            let scaled = value
+                .saturating_mul(i128::from(MEAN))
+                .saturating_mul(brokers);
             i64::try_from((scaled + total / 2).checked_div(total).unwrap_or(0)).unwrap_or(LOAD_MAX)
         };
         let source = partition.source;
@@ -394,10 +483,16 @@ impl Scales {
             leaders: relative(1, self.leading_brokers, self.leaders),
             ..none
         };
-        partition.follower = Load { bytes_out: relative(bytes_in, self.leading_brokers, self.bytes_out), ..none };
+        partition.follower = Load {
+            bytes_out: relative(bytes_in, self.leading_brokers, self.bytes_out),
+            ..none
+        };
     }
 }
 
 fn consumed(partition: &PlacedPartition) -> i128 {
-    partition.bytes_out_per_sec.unwrap_or(partition.bytes_in_per_sec).into()
+    partition
+        .bytes_out_per_sec
+        .unwrap_or(partition.bytes_in_per_sec)
+        .into()
 }

@@ -6,14 +6,20 @@ use tanist_model::ids::TopicId;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// Reads lines such as `b1 rack a disk 100` and `p0 of 1,2 size 10 in 5`, with sizes in GiB and traffic in MiB/s.
+/// Reads lines such as `b1 rack a disk 100` and `p0 of 1,2 size 10 in 5`, with sizes in GiB and
+/// traffic in MiB/s.
 fn parse(text: &str) -> BalanceInput {
     let mut cluster = BalanceInput::default();
     for line in text.lines() {
         let mut words = line.split_whitespace();
         let name = words.next().unwrap();
         let words: Vec<&str> = words.collect();
-        let value = |key: &str| words.iter().position(|word| *word == key).map(|at| words[at + 1]);
+        let value = |key: &str| {
+            words
+                .iter()
+                .position(|word| *word == key)
+                .map(|at| words[at + 1])
+        };
         let number = |key: &str| value(key).map(|text| text.parse::<u64>().unwrap());
         if let Some(id) = name.strip_prefix('b') {
             let broker = BrokerCapacity {
@@ -22,11 +28,15 @@ fn parse(text: &str) -> BalanceInput {
                 usable: !words.contains(&"closed"),
                 may_lead: !words.contains(&"follows"),
             };
-            cluster.brokers.insert(BrokerId(id.parse().unwrap()), broker);
+            cluster
+                .brokers
+                .insert(BrokerId(id.parse().unwrap()), broker);
         } else {
             cluster.partitions.push(PlacedPartition {
                 id: id(name.strip_prefix('p').unwrap().parse().unwrap()),
-                replicas: value("of").map_or(vec![], |list| list.split(',').map(|id| id.parse().unwrap()).collect()),
+                replicas: value("of").map_or(vec![], |list| {
+                    list.split(',').map(|id| id.parse().unwrap()).collect()
+                }),
                 bytes: number("size").unwrap_or(0) * GIB,
                 bytes_in_per_sec: number("in").unwrap_or(0) * MIB,
                 bytes_out_per_sec: number("out").map(|out| out * MIB),
@@ -38,13 +48,28 @@ fn parse(text: &str) -> BalanceInput {
 }
 
 fn id(number: i32) -> PartitionId {
-    PartitionId { topic: TopicId([1; 16]), number }
+    PartitionId {
+        topic: TopicId([1; 16]),
+        number,
+    }
 }
 
 fn describe(balance: &Balance) -> Vec<String> {
-    let list = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",");
-    let line =
-        |moved: &ReplicaMove| format!("p{} {} -> {}", moved.partition.number, list(&moved.old), list(&moved.new));
+    let list = |brokers: &[BrokerId]| {
+        brokers
+            .iter()
+            .map(|id| id.0.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let line = |moved: &ReplicaMove| {
+        format!(
+            "p{} {} -> {}",
+            moved.partition.number,
+            list(&moved.old),
+            list(&moved.new)
+        )
+    };
     balance.moves.iter().map(line).collect()
 }
 
@@ -66,48 +91,101 @@ fn replicas_move_to_an_empty_broker() {
 fn added_replicas_use_new_racks() {
     let cluster = parse("b1 rack a\nb2 rack a\nb3 rack b\np0 of 1 size 5");
     let partitions = [id(0)].into();
-    let placement = Placement::ReplicationFactor { partitions, replication_factor: 2 };
+    let placement = Placement::ReplicationFactor {
+        partitions,
+        replication_factor: 2,
+    };
     let balance = place_replicas(&cluster, &placement, &BalanceLimits::default());
     assert_eq!(describe(&balance.unwrap()), ["p0 1 -> 1,3"]);
 }
 
 #[test]
 fn new_replicas_keep_the_leader_and_relieve_full_brokers() {
-    let cluster =
-        "b1 rack a\nb2 rack b\nb3 rack b\nb4 rack c\np0 of 1,2,3 size 5\np1 of 1,3,4 size 5\np2 of 3,4 size 9";
-    place(cluster, &replication_factor(&[0, 1], 2), &["p0 1,2,3 -> 1,2", "p1 1,3,4 -> 1,4"]);
+    let cluster = "b1 rack a\n\
+                   b2 rack b\n\
+                   b3 rack b\n\
+                   b4 rack c\n\
+                   p0 of 1,2,3 size 5\n\
+                   p1 of 1,3,4 size 5\n\
+                   p2 of 3,4 size 9";
+    place(
+        cluster,
+        &replication_factor(&[0, 1], 2),
+        &["p0 1,2,3 -> 1,2", "p1 1,3,4 -> 1,4"],
+    );
     place(cluster, &replication_factor(&[2], 2), &[]);
     place(cluster, &replication_factor(&[2], 3), &["p2 3,4 -> 3,4,1"]);
 }
 
 #[test]
 fn drained_broker_keeps_no_replica() {
-    let cluster = "b1 rack a\nb2 rack b\nb3 rack b\nb4 rack a\np0 of 1,2 in 5\np1 of 2,4 in 5\np2 of 3,1 in 1";
-    place(cluster, &Placement::Drain { broker: BrokerId(1) }, &["p2 3,1 -> 3,4", "p0 1,2 -> 4,2"]);
+    let cluster = "b1 rack a\n\
+                   b2 rack b\n\
+                   b3 rack b\n\
+                   b4 rack a\n\
+                   p0 of 1,2 in 5\n\
+                   p1 of 2,4 in 5\n\
+                   p2 of 3,1 in 1";
+    place(
+        cluster,
+        &Placement::Drain {
+            broker: BrokerId(1),
+        },
+        &["p2 3,1 -> 3,4", "p0 1,2 -> 4,2"],
+    );
 }
 
 #[test]
 fn new_topic_spreads_over_all_brokers() {
     let cluster = "b1 rack a\nb2 rack b\nb3 rack a\nb4 rack b\np0 of 1,2 in 9 size 9";
     let partitions = parse("p1\np2\np3\np4").partitions;
-    let placement = Placement::NewPartitions { partitions, replication_factor: 2 };
-    place(cluster, &placement, &["p1  -> 3,4", "p2  -> 2,1", "p3  -> 4,3", "p4  -> 1,2"]);
+    let placement = Placement::NewPartitions {
+        partitions,
+        replication_factor: 2,
+    };
+    place(
+        cluster,
+        &placement,
+        &["p1  -> 3,4", "p2  -> 2,1", "p3  -> 4,3", "p4  -> 1,2"],
+    );
 }
 
 #[test]
 fn impossible_placements_are_refused_with_the_reason() {
     let refuse = |cluster: &str, placement: &Placement, expected: PlacementRefusal| {
-        assert_eq!(place_replicas(&parse(cluster), placement, &BalanceLimits::default()), Err(expected), "{cluster}");
+        assert_eq!(
+            place_replicas(&parse(cluster), placement, &BalanceLimits::default()),
+            Err(expected),
+            "{cluster}"
+        );
     };
     let two = "b1 rack a\nb2 rack b\nb3 closed\np0 of 1 size 50";
-    let too_few = PlacementRefusal::TooFewBrokers { partition: id(0), replication_factor: 3, brokers: 2 };
+    let too_few = PlacementRefusal::TooFewBrokers {
+        partition: id(0),
+        replication_factor: 3,
+        brokers: 2,
+    };
     refuse(two, &replication_factor(&[0], 3), too_few);
     let small = "b1 rack a\nb2 rack b disk 60\np0 of 1 size 50";
-    refuse(small, &replication_factor(&[0], 2), PlacementRefusal::TooLittleDisk(vec![id(0)]));
+    refuse(
+        small,
+        &replication_factor(&[0], 2),
+        PlacementRefusal::TooLittleDisk(vec![id(0)]),
+    );
     let full_rack = "b1 rack a\nb2 rack b\nb3 rack b\nb4 rack a disk 60\np0 of 1,2 size 50";
-    let drain = Placement::Drain { broker: BrokerId(1) };
-    refuse(full_rack, &drain, PlacementRefusal::TooLittleDisk(vec![id(0)]));
-    refuse("b1\nb2\np0 of 1 fixed", &replication_factor(&[0], 2), PlacementRefusal::NotMovable(vec![id(0)]));
+    let drain = Placement::Drain {
+        broker: BrokerId(1),
+    };
+    refuse(
+        full_rack,
+        &drain,
+        PlacementRefusal::TooLittleDisk(vec![id(0)]),
+    );
+    refuse(
+        "b1\nb2\np0 of 1 fixed",
+        &replication_factor(&[0], 2),
+        PlacementRefusal::NotMovable(vec![id(0)]),
+    );
     let racks = "b1 rack a\nb2 rack b\nb3 rack b\np0 of 1,2 size 50";
     refuse(racks, &drain, PlacementRefusal::FewerRacks(vec![id(0)]));
 }
@@ -115,35 +193,79 @@ fn impossible_placements_are_refused_with_the_reason() {
 #[test]
 fn broken_rules_are_repaired_first() {
     let cluster = parse(
-        "b1 rack a\nb2 rack a\nb3 rack b disk 100\nb4 rack b\np0 of 1,2 size 1\np1 of 3 size 50\np2 of 3 size 40",
+        "b1 rack a\n\
+         b2 rack a\n\
+         b3 rack b disk 100\n\
+         b4 rack b\n\
+         p0 of 1,2 size 1\n\
+         p1 of 3 size 50\n\
+         p2 of 3 size 40",
     );
     let balance = balance_replicas(&cluster, &BalanceLimits::default());
-    let repairs: Vec<_> = balance.moves.iter().map(|moved| (moved.partition.number, moved.repairs)).collect();
-    assert_eq!(repairs, [(1, Some(BrokenRule::FullDisk)), (0, Some(BrokenRule::SharedRack))]);
+    let repairs: Vec<_> = balance
+        .moves
+        .iter()
+        .map(|moved| (moved.partition.number, moved.repairs))
+        .collect();
+    assert_eq!(
+        repairs,
+        [
+            (1, Some(BrokenRule::FullDisk)),
+            (0, Some(BrokenRule::SharedRack))
+        ]
+    );
 }
 
 #[test]
 fn partition_above_a_fair_share_is_named_and_stays() {
-    let cluster = parse("b1\nb2\nb3\np0 of 1 in 100 size 1\np1 of 2 in 10 size 1\np2 of 3 in 10 size 1");
+    let cluster =
+        parse("b1\nb2\nb3\np0 of 1 in 100 size 1\np1 of 2 in 10 size 1\np2 of 3 in 10 size 1");
     let balance = balance_replicas(&cluster, &BalanceLimits::default());
     assert_eq!(balance.moves, []);
-    let oversized: Vec<_> =
-        balance.oversized.iter().map(|large| (large.partition.number, large.goal, large.percent)).collect();
-    assert_eq!(oversized, [(0, Goal::BytesIn, 250), (0, Goal::BytesOut, 250)]);
+    let oversized: Vec<_> = balance
+        .oversized
+        .iter()
+        .map(|large| (large.partition.number, large.goal, large.percent))
+        .collect();
+    assert_eq!(
+        oversized,
+        [(0, Goal::BytesIn, 250), (0, Goal::BytesOut, 250)]
+    );
 }
 
 #[test]
 fn small_budget_goes_to_the_fullest_brokers() {
-    let lines = (0..40).map(|number| format!("p{number} of {} size 10", if number < 20 { 1 } else { 2 }));
-    let cluster = parse(&format!("b1\nb2\nb3\nb4\n{}", lines.collect::<Vec<_>>().join("\n")));
-    let limits = BalanceLimits { copied_bytes_max: 60 * GIB, ..BalanceLimits::default() };
+    let lines =
+        (0..40).map(|number| format!("p{number} of {} size 10", if number < 20 { 1 } else { 2 }));
+    let cluster = parse(&format!(
+        "b1\nb2\nb3\nb4\n{}",
+        lines.collect::<Vec<_>>().join("\n")
+    ));
+    let limits = BalanceLimits {
+        copied_bytes_max: 60 * GIB,
+        ..BalanceLimits::default()
+    };
     let balance = balance_replicas(&cluster, &limits);
-    let disk = balance.goals.iter().find(|progress| progress.goal == Goal::Disk).unwrap();
-    assert_eq!((disk.before_percent, disk.after_percent, balance.copied_bytes() / GIB), (200, 170, 60));
+    let disk = balance
+        .goals
+        .iter()
+        .find(|progress| progress.goal == Goal::Disk)
+        .unwrap();
+    assert_eq!(
+        (
+            disk.before_percent,
+            disk.after_percent,
+            balance.copied_bytes() / GIB
+        ),
+        (200, 170, 60)
+    );
 }
 
 fn replication_factor(partitions: &[i32], replication_factor: usize) -> Placement {
-    Placement::ReplicationFactor { partitions: partitions.iter().copied().map(id).collect(), replication_factor }
+    Placement::ReplicationFactor {
+        partitions: partitions.iter().copied().map(id).collect(),
+        replication_factor,
+    }
 }
 
 fn place(cluster: &str, placement: &Placement, expected: &[&str]) {
@@ -152,29 +274,56 @@ fn place(cluster: &str, placement: &Placement, expected: &[&str]) {
 }
 
 /// Carries out the moves one after the other, and checks all rules after each.
-fn check_moves(cluster: &BalanceInput, balance: &Balance, limits: &BalanceLimits, changes_size: bool) {
+fn check_moves(
+    cluster: &BalanceInput,
+    balance: &Balance,
+    limits: &BalanceLimits,
+    changes_size: bool,
+) {
     let mut disk: BTreeMap<BrokerId, u64> = BTreeMap::new();
     for partition in &cluster.partitions {
-        partition.replicas.iter().for_each(|broker| *disk.entry(*broker).or_default() += partition.bytes);
+        partition
+            .replicas
+            .iter()
+            .for_each(|broker| *disk.entry(*broker).or_default() += partition.bytes);
     }
     let mut changed = BTreeSet::new();
     let mut copied = 0;
     for one in &balance.moves {
-        assert!(changed.insert(one.partition), "{one:?} changes a partition again");
-        let partition = cluster.partitions.iter().find(|partition| partition.id == one.partition).unwrap();
-        assert!(partition.movable && partition.replicas == one.old && one.old != one.new, "{one:?}");
+        assert!(
+            changed.insert(one.partition),
+            "{one:?} changes a partition again"
+        );
+        let partition = cluster
+            .partitions
+            .iter()
+            .find(|partition| partition.id == one.partition)
+            .unwrap();
+        assert!(
+            partition.movable && partition.replicas == one.old && one.old != one.new,
+            "{one:?}"
+        );
         let distinct: BTreeSet<BrokerId> = one.new.iter().copied().collect();
         assert_eq!(distinct.len(), one.new.len(), "{one:?}");
         let racks = |replicas: &[BrokerId]| {
-            let rack = |broker: &BrokerId| cluster.brokers.get(broker).map(|broker| broker.rack.clone());
+            let rack = |broker: &BrokerId| {
+                cluster
+                    .brokers
+                    .get(broker)
+                    .map(|broker| broker.rack.clone())
+            };
             replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
         };
         if !changes_size {
             assert_eq!(one.old.len(), one.new.len());
         }
-        assert!(racks(&one.old).min(one.new.len()) <= racks(&one.new), "{one:?} loses a rack");
+        assert!(
+            racks(&one.old).min(one.new.len()) <= racks(&one.new),
+            "{one:?} loses a rack"
+        );
         let leader = one.new[0];
-        let may_lead = |broker: &BrokerId| cluster.brokers[broker].usable && cluster.brokers[broker].may_lead;
+        let may_lead =
+            |broker: &BrokerId| cluster.brokers[broker].usable && cluster.brokers[broker].may_lead;
         assert!(
             leader == one.old[0] || may_lead(&leader) || !one.new.iter().any(may_lead),
             "{one:?} has a wrong leader"
@@ -186,8 +335,13 @@ fn check_moves(cluster: &BalanceInput, balance: &Balance, limits: &BalanceLimits
             // Replicas that leave the broker may still be there.
             let used = disk.entry(*added).or_default();
             *used += partition.bytes;
-            let limit = broker.disk_bytes.map(|bytes| bytes / 100 * u64::from(limits.disk_percent_max));
-            assert!(partition.bytes == 0 || limit.is_none_or(|limit| *used <= limit), "{one:?} fills {added}");
+            let limit = broker
+                .disk_bytes
+                .map(|bytes| bytes / 100 * u64::from(limits.disk_percent_max));
+            assert!(
+                partition.bytes == 0 || limit.is_none_or(|limit| *used <= limit),
+                "{one:?} fills {added}"
+            );
         }
     }
     assert_eq!(copied, balance.copied_bytes());
@@ -195,7 +349,12 @@ fn check_moves(cluster: &BalanceInput, balance: &Balance, limits: &BalanceLimits
 }
 
 fn clusters() -> impl Strategy<Value = BalanceInput> {
-    let broker = (0_u8..4, prop::option::of(0_u64..2000), prop::bool::weighted(0.9), prop::bool::weighted(0.9));
+    let broker = (
+        0_u8..4,
+        prop::option::of(0_u64..2000),
+        prop::bool::weighted(0.9),
+        prop::bool::weighted(0.9),
+    );
     let load = prop_oneof![0_u64..20, 0_u64..1000];
     let partition = (
         prop::collection::vec(0_usize..8, 1..4),
@@ -204,35 +363,49 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
         prop::option::of(0_u64..50),
         prop::bool::weighted(0.9),
     );
-    (prop::collection::vec(broker, 1..8), prop::collection::vec(partition, 0..30)).prop_map(|(brokers, partitions)| {
-        let names = [None, Some("a"), Some("b"), Some("c")];
-        let capacity = |(rack, disk_bytes, usable, may_lead): (u8, Option<u64>, bool, bool)| BrokerCapacity {
-            rack: names[usize::from(rack)].map(|name| Rack(name.to_owned())),
-            disk_bytes: disk_bytes.map(|disk| disk * GIB),
-            usable,
-            may_lead,
-        };
-        let brokers: BTreeMap<_, _> = (0..).map(BrokerId).zip(brokers.into_iter().map(capacity)).collect();
-        let ids: Vec<BrokerId> = brokers.keys().copied().collect();
-        let partitions = (0..).zip(partitions).map(|(number, (hosts, bytes, bytes_in, bytes_out, movable))| {
-            let mut replicas: Vec<BrokerId> = Vec::new();
-            for broker in hosts.into_iter().map(|host| ids[host % ids.len()]) {
-                if !replicas.contains(&broker) {
-                    replicas.push(broker);
+    (
+        prop::collection::vec(broker, 1..8),
+        prop::collection::vec(partition, 0..30),
+    )
+        .prop_map(|(brokers, partitions)| {
+            let names = [None, Some("a"), Some("b"), Some("c")];
+            let capacity = |(rack, disk_bytes, usable, may_lead): (u8, Option<u64>, bool, bool)| {
+                BrokerCapacity {
+                    rack: names[usize::from(rack)].map(|name| Rack(name.to_owned())),
+                    disk_bytes: disk_bytes.map(|disk| disk * GIB),
+                    usable,
+                    may_lead,
                 }
+            };
+            let brokers: BTreeMap<_, _> = (0..)
+                .map(BrokerId)
+                .zip(brokers.into_iter().map(capacity))
+                .collect();
+            let ids: Vec<BrokerId> = brokers.keys().copied().collect();
+            let partitions = (0..).zip(partitions).map(
+                |(number, (hosts, bytes, bytes_in, bytes_out, movable))| {
+                    let mut replicas: Vec<BrokerId> = Vec::new();
+                    for broker in hosts.into_iter().map(|host| ids[host % ids.len()]) {
+                        if !replicas.contains(&broker) {
+                            replicas.push(broker);
+                        }
+                    }
+                    PlacedPartition {
+                        id: id(number),
+                        replicas,
+                        bytes: bytes * GIB,
+                        bytes_in_per_sec: bytes_in * MIB,
+                        bytes_out_per_sec: bytes_out.map(|out| out * MIB),
+                        movable,
+                    }
+                },
+            );
+            let partitions = partitions.collect();
+            BalanceInput {
+                brokers,
+                partitions,
             }
-            PlacedPartition {
-                id: id(number),
-                replicas,
-                bytes: bytes * GIB,
-                bytes_in_per_sec: bytes_in * MIB,
-                bytes_out_per_sec: bytes_out.map(|out| out * MIB),
-                movable,
-            }
-        });
-        let partitions = partitions.collect();
-        BalanceInput { brokers, partitions }
-    })
+        })
 }
 
 proptest! {

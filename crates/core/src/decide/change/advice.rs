@@ -1,28 +1,35 @@
 //! Finds the changes that help a cluster most.
 //!
-//! What can lose records or stop writes comes first: dangerous settings and topics with too few replicas. Then follow
-//! uneven leaders, uneven replicas, and partitions that only the producers can relieve.
+//! What can lose records or stop writes comes first: dangerous settings and topics with too few
+//! replicas. Then follow uneven leaders, uneven replicas, and partitions that only the producers
+//! can relieve.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Cluster, PlannedWork, Planner, count, factor, min_isr, plan_change};
-use crate::decide::balance::{Balance, BrokenRule, Goal, GoalProgress, balance_leaders, balance_replicas};
+use crate::decide::balance::{
+    Balance, BrokenRule, Goal, GoalProgress, balance_leaders, balance_replicas,
+};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use tanist_model::change::advice::{Advice, AdviceView, HotPartition, Problem, Remedy, UncheckedLoad};
+use tanist_model::change::advice::{
+    Advice, AdviceView, HotPartition, Problem, Remedy, UncheckedLoad,
+};
 use tanist_model::change::{BalanceGoal, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
 use tanist_model::ids::{PartitionId, TopicId};
 use tanist_model::operator::TopicName;
 use tanist_model::topic_setting::{MIN_ISR, UNCLEAN_ELECTIONS};
 use tanist_model::topology::{BrokerState, Topic};
 
-/// An answer names at most this many topics for each kind of problem. The next ones appear when these are solved.
+/// An answer names at most this many topics for each kind of problem. The next ones appear when
+/// these are solved.
 const TOPICS_MAX: usize = 2;
 const HOT_PARTITIONS_MAX: usize = 5;
 
-/// With fewer replicas, `min.insync.replicas` would have to be 1, and a single failure could lose records.
+/// With fewer replicas, `min.insync.replicas` would have to be 1, and a single failure could lose
+/// records.
 const REPLICAS_FOR_LOWER_MIN_ISR: u16 = 3;
 
 /// Returns the few changes that help most. `past` is the same as for [`plan_change`].
@@ -35,22 +42,55 @@ pub fn advise(
 ) -> Result<AdviceView, ChangeRefusal> {
     let cluster = Cluster::new(readings, past)?.during(work);
     let replicas_min = u16::try_from(replicas_min).unwrap_or(u16::MAX);
-    let advisor = Advisor { cluster, past, policy, replicas_min };
+    let advisor = Advisor {
+        cluster,
+        past,
+        policy,
+        replicas_min,
+    };
     let (load, unchecked) = advisor.spread_load()?;
-    let (weak, unclean, unconfirmed) = (advisor.weak_topics(), advisor.unclean_topics(), advisor.unconfirmed_topics());
+    let (weak, unclean, unconfirmed) = (
+        advisor.weak_topics(),
+        advisor.unclean_topics(),
+        advisor.unconfirmed_topics(),
+    );
     let mut advice = Vec::new();
-    advice.extend(unclean.iter().take(TOPICS_MAX).filter_map(|(topic, partitions)| advisor.clean(topic, *partitions)));
-    advice.extend(weak.iter().take(TOPICS_MAX).filter_map(|topic| advisor.strengthen(topic)));
-    advice
-        .extend(unconfirmed.iter().take(TOPICS_MAX).filter_map(|(topic, replicas)| advisor.confirm(topic, *replicas)));
+    advice.extend(
+        unclean
+            .iter()
+            .take(TOPICS_MAX)
+            .filter_map(|(topic, partitions)| advisor.clean(topic, *partitions)),
+    );
+    advice.extend(
+        weak.iter()
+            .take(TOPICS_MAX)
+            .filter_map(|topic| advisor.strengthen(topic)),
+    );
+    advice.extend(
+        unconfirmed
+            .iter()
+            .take(TOPICS_MAX)
+            .filter_map(|(topic, replicas)| advisor.confirm(topic, *replicas)),
+    );
     advice.extend(load);
     let left_out: BTreeSet<&String> = weak
         .iter()
         .map(|weak| &weak.topic.name)
         .skip(TOPICS_MAX)
-        .chain(unclean.iter().chain(&unconfirmed).map(|(topic, _)| &topic.name).skip(2 * TOPICS_MAX))
+        .chain(
+            unclean
+                .iter()
+                .chain(&unconfirmed)
+                .map(|(topic, _)| &topic.name)
+                .skip(2 * TOPICS_MAX),
+        )
         .collect();
-    Ok(AdviceView { advice, more_topics: count(left_out.len()), unchecked, ..AdviceView::default() })
+    Ok(AdviceView {
+        advice,
+        more_topics: count(left_out.len()),
+        unchecked,
+        ..AdviceView::default()
+    })
 }
 
 struct Advisor<'a> {
@@ -79,17 +119,28 @@ impl WeakTopic<'_> {
 
 impl<'a> Advisor<'a> {
     fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
-        plan_change(request, self.cluster.readings, self.past, &self.cluster.work, self.policy)
+        plan_change(
+            request,
+            self.cluster.readings,
+            self.past,
+            &self.cluster.work,
+            self.policy,
+        )
     }
 
     fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {
         let brokers = self.cluster.topology.brokers.iter();
-        let down: BTreeSet<_> =
-            brokers.filter(|(_, broker)| broker.state != BrokerState::Active).map(|(id, _)| *id).collect();
+        let down: BTreeSet<_> = brokers
+            .filter(|(_, broker)| broker.state != BrokerState::Active)
+            .map(|(id, _)| *id)
+            .collect();
         if !down.is_empty() {
             return Ok((Vec::new(), Some(UncheckedLoad::BrokersDown(down))));
         }
-        let (input, limits) = (self.cluster.balance_input(self.policy), Cluster::limits(u64::MAX));
+        let (input, limits) = (
+            self.cluster.balance_input(self.policy),
+            Cluster::limits(u64::MAX),
+        );
         let leaders = balance_leaders(&input, &limits);
         let reached = leaders.goals.clone();
         let hot = self.hot_partitions(&leaders);
@@ -101,9 +152,17 @@ impl<'a> Advisor<'a> {
             let same = reached.iter().find(|other| other.goal == goal.goal);
             same.map_or(goal.before_percent, |other| other.after_percent)
         };
-        let problem = self.shared_racks(&replicas).or_else(|| uneven_load(&replicas.goals, with_leaders));
+        let problem = self
+            .shared_racks(&replicas)
+            .or_else(|| uneven_load(&replicas.goals, with_leaders));
         let move_replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;
-        Ok(([move_leaders, move_replicas, hot].into_iter().flatten().collect(), None))
+        Ok((
+            [move_leaders, move_replicas, hot]
+                .into_iter()
+                .flatten()
+                .collect(),
+            None,
+        ))
     }
 
     fn balance(
@@ -112,37 +171,76 @@ impl<'a> Advisor<'a> {
         what: BalanceGoal,
         found: Balance,
     ) -> Result<Option<Advice>, ChangeRefusal> {
-        let Some(problem) = problem else { return Ok(None) };
-        let request = ChangeRequest::Balance { what, bytes_max: None };
+        let Some(problem) = problem else {
+            return Ok(None);
+        };
+        let request = ChangeRequest::Balance {
+            what,
+            bytes_max: None,
+        };
         let cluster = Cluster::new(self.cluster.readings, self.past)?.during(&self.cluster.work);
-        let plan = Planner { request: &request, cluster, past: self.past, policy: self.policy }.plan_moves(found);
+        let plan = Planner {
+            request: &request,
+            cluster,
+            past: self.past,
+            policy: self.policy,
+        }
+        .plan_moves(found);
         Ok(advice(problem, request, plan))
     }
 
     /// Counts the partitions that the moves spread over more racks.
     fn shared_racks(&self, found: &Balance) -> Option<Problem> {
-        let repaired = || found.moves.iter().filter(|moved| moved.repairs == Some(BrokenRule::SharedRack));
+        let repaired = || {
+            found
+                .moves
+                .iter()
+                .filter(|moved| moved.repairs == Some(BrokenRule::SharedRack))
+        };
         let partitions = count(repaired().count());
-        let one_rack = repaired().filter(|moved| self.cluster.racks(moved.old.iter().copied()) == 1).count();
-        (0 < partitions).then(|| Problem::SharedRack { partitions, one_rack: count(one_rack) })
+        let one_rack = repaired()
+            .filter(|moved| self.cluster.racks(moved.old.iter().copied()) == 1)
+            .count();
+        (0 < partitions).then(|| Problem::SharedRack {
+            partitions,
+            one_rack: count(one_rack),
+        })
     }
 
     fn hot_partitions(&self, found: &Balance) -> Option<Advice> {
         let mut worst: BTreeMap<PartitionId, (u64, Goal)> = BTreeMap::new();
-        // If there are fewer partitions than brokers, each has more than a fair share of the leaders.
-        for large in found.oversized.iter().filter(|large| large.goal != Goal::Leaders) {
-            let share = worst.entry(large.partition).or_insert((large.percent, large.goal));
+        // If there are fewer partitions than brokers, each has more than a fair share of the
+        // leaders.
+        for large in found
+            .oversized
+            .iter()
+            .filter(|large| large.goal != Goal::Leaders)
+        {
+            let share = worst
+                .entry(large.partition)
+                .or_insert((large.percent, large.goal));
             *share = (*share).max((large.percent, large.goal));
         }
         let mut worst: Vec<_> = worst.into_iter().collect();
         worst.sort_by_key(|(id, (percent, _))| (Reverse(*percent), *id));
         let hot = |(id, (percent, goal)): (PartitionId, (u64, Goal))| {
             let topic = self.cluster.topology.topics.get(&id.topic)?.name.clone();
-            Some(HotPartition { topic, number: id.number, goal, percent })
+            Some(HotPartition {
+                topic,
+                number: id.number,
+                goal,
+                percent,
+            })
         };
-        let partitions: Vec<HotPartition> = worst.into_iter().filter_map(hot).take(HOT_PARTITIONS_MAX).collect();
-        (!partitions.is_empty())
-            .then_some(Advice { problem: Problem::HotPartitions { partitions }, remedy: Remedy::Producers })
+        let partitions: Vec<HotPartition> = worst
+            .into_iter()
+            .filter_map(hot)
+            .take(HOT_PARTITIONS_MAX)
+            .collect();
+        (!partitions.is_empty()).then_some(Advice {
+            problem: Problem::HotPartitions { partitions },
+            remedy: Remedy::Producers,
+        })
     }
 
     /// Returns the topics that need more replicas, the worst first.
@@ -154,14 +252,25 @@ impl<'a> Advisor<'a> {
             if self.replicas_min <= replicas && partition.has_spare_replica(Some(topic)) {
                 continue;
             }
-            let found = weak.entry(id.topic).or_insert(WeakTopic { id: id.topic, topic, partitions: 0, replicas });
+            let found = weak.entry(id.topic).or_insert(WeakTopic {
+                id: id.topic,
+                topic,
+                partitions: 0,
+                replicas,
+            });
             found.partitions += 1;
             found.replicas = found.replicas.min(replicas);
         }
         let mut weak: Vec<WeakTopic<'a>> = weak.into_values().collect();
         weak.sort_by_key(|topic| {
             let has_several = 1 < topic.replicas;
-            (has_several, 0 < topic.failures(), !topic.topic.internal, Reverse(topic.partitions), &topic.topic.name)
+            (
+                has_several,
+                0 < topic.failures(),
+                !topic.topic.internal,
+                Reverse(topic.partitions),
+                &topic.topic.name,
+            )
         });
         weak
     }
@@ -178,11 +287,24 @@ impl<'a> Advisor<'a> {
             failures_after,
         };
         if self.replicas_min.max(REPLICAS_FOR_LOWER_MIN_ISR) <= weak.replicas {
-            return self.change_setting(problem(1), weak.topic, MIN_ISR, &weak.replicas.saturating_sub(1).to_string());
+            return self.change_setting(
+                problem(1),
+                weak.topic,
+                MIN_ISR,
+                &weak.replicas.saturating_sub(1).to_string(),
+            );
         }
-        let request = |count| ChangeRequest::Replicas { topic: topic.clone(), count, internal };
+        let request = |count| ChangeRequest::Replicas {
+            topic: topic.clone(),
+            count,
+            internal,
+        };
         // Other partitions of the topic may have more replicas, and must not lose them.
-        let most = self.cluster.partitions_of(weak.id).map(|(_, partition)| partition.replicas.len()).max()?;
+        let most = self
+            .cluster
+            .partitions_of(weak.id)
+            .map(|(_, partition)| partition.replicas.len())
+            .max()?;
         let most = factor(most);
         let mut wanted = self.replicas_min.max(min_isr.saturating_add(1)).max(most);
         let mut plan = self.plan(&request(wanted));
@@ -192,74 +314,148 @@ impl<'a> Advisor<'a> {
             wanted = available;
             plan = self.plan(&request(wanted));
         }
-        advice(problem(wanted.saturating_sub(min_isr)), request(wanted), plan)
+        advice(
+            problem(wanted.saturating_sub(min_isr)),
+            request(wanted),
+            plan,
+        )
     }
 
-    /// Returns the topics for which Kafka may elect a leader that lacks records, with their partitions.
+    /// Returns the topics for which Kafka may elect a leader that lacks records, with their
+    /// partitions.
     fn unclean_topics(&self) -> Vec<(&'a Topic, u32)> {
         let topology = self.cluster.topology;
         let settings = self.cluster.readings.topic_settings.iter();
-        let allows = settings.filter(|(_, values)| values.get(UNCLEAN_ELECTIONS).is_some_and(|value| value == "true"));
+        let allows = settings.filter(|(_, values)| {
+            values
+                .get(UNCLEAN_ELECTIONS)
+                .is_some_and(|value| value == "true")
+        });
         let with_partitions = allows.filter_map(|(id, _)| {
             // A partition with one replica has no other one that could lead.
-            let replicated = self.cluster.partitions_of(*id).filter(|(_, partition)| 1 < partition.replicas.len());
+            let replicated = self
+                .cluster
+                .partitions_of(*id)
+                .filter(|(_, partition)| 1 < partition.replicas.len());
             Some((topology.topics.get(id)?, count(replicated.count())))
         });
-        let mut unclean: Vec<(&Topic, u32)> = with_partitions.filter(|(_, partitions)| 0 < *partitions).collect();
-        unclean.sort_by_key(|(topic, partitions)| (!topic.internal, Reverse(*partitions), &topic.name));
+        let mut unclean: Vec<(&Topic, u32)> = with_partitions
+            .filter(|(_, partitions)| 0 < *partitions)
+            .collect();
+        unclean.sort_by_key(|(topic, partitions)| {
+            (!topic.internal, Reverse(*partitions), &topic.name)
+        });
         unclean
     }
 
-    /// Returns the topics of which one replica alone confirms writes although there are enough others, with their replicas.
+    /// Returns the topics of which one replica alone confirms writes although there are enough
+    /// others, with their replicas.
     fn unconfirmed_topics(&self) -> Vec<(&'a Topic, u32)> {
         let mut fewest: BTreeMap<TopicId, (&'a Topic, usize)> = BTreeMap::new();
         for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
             // Without the setting's value, there is nothing to advise.
-            let Some(topic) = topic.filter(|topic| !topic.internal && topic.min_isr == Some(1)) else { continue };
-            let found = fewest.entry(id.topic).or_insert((topic, partition.replicas.len()));
+            let Some(topic) = topic.filter(|topic| !topic.internal && topic.min_isr == Some(1))
+            else {
+                continue;
+            };
+            let found = fewest
+                .entry(id.topic)
+                .or_insert((topic, partition.replicas.len()));
             found.1 = found.1.min(partition.replicas.len());
         }
         let enough = usize::from(REPLICAS_FOR_LOWER_MIN_ISR);
-        let found = fewest.into_values().filter(|(_, replicas)| enough <= *replicas);
-        let mut found: Vec<(&Topic, u32)> = found.map(|(topic, replicas)| (topic, count(replicas))).collect();
+        let found = fewest
+            .into_values()
+            .filter(|(_, replicas)| enough <= *replicas);
+        let mut found: Vec<(&Topic, u32)> = found
+            .map(|(topic, replicas)| (topic, count(replicas)))
+            .collect();
         found.sort_by_key(|(topic, _)| &topic.name);
         found
     }
 
     /// Advises that two replicas confirm each write.
     fn confirm(&self, topic: &Topic, replicas: u32) -> Option<Advice> {
-        self.change_setting(Problem::OneConfirmation { topic: topic.name.parse().ok()?, replicas }, topic, MIN_ISR, "2")
+        self.change_setting(
+            Problem::OneConfirmation {
+                topic: topic.name.parse().ok()?,
+                replicas,
+            },
+            topic,
+            MIN_ISR,
+            "2",
+        )
     }
 
     fn clean(&self, topic: &Topic, partitions: u32) -> Option<Advice> {
-        let problem = Problem::UncleanElections { topic: topic.name.parse().ok()?, partitions };
+        let problem = Problem::UncleanElections {
+            topic: topic.name.parse().ok()?,
+            partitions,
+        };
         self.change_setting(problem, topic, UNCLEAN_ELECTIONS, "false")
     }
 
-    fn change_setting(&self, problem: Problem, topic: &Topic, name: &str, value: &str) -> Option<Advice> {
+    fn change_setting(
+        &self,
+        problem: Problem,
+        topic: &Topic,
+        name: &str,
+        value: &str,
+    ) -> Option<Advice> {
         let (name, value, internal) = (name.to_owned(), Some(value.to_owned()), topic.internal);
-        let request = ChangeRequest::Setting { topic: topic.name.parse().ok()?, name, value, internal };
+        let request = ChangeRequest::Setting {
+            topic: topic.name.parse().ok()?,
+            name,
+            value,
+            internal,
+        };
         let plan = self.plan(&request);
         advice(problem, request, plan)
     }
 }
 
 /// Returns `None` if nothing would change.
-fn advice(problem: Problem, request: ChangeRequest, plan: Result<ChangePlan, ChangeRefusal>) -> Option<Advice> {
+fn advice(
+    problem: Problem,
+    request: ChangeRequest,
+    plan: Result<ChangePlan, ChangeRefusal>,
+) -> Option<Advice> {
     let remedy = match plan {
-        Ok(plan) => Remedy::Change { request, risk: plan.risk, preview: plan.preview },
+        Ok(plan) => Remedy::Change {
+            request,
+            risk: plan.risk,
+            preview: plan.preview,
+        },
         Err(ChangeRefusal::NothingToChange) => return None,
         Err(refusal) => Remedy::Refused { request, refusal },
     };
     Some(Advice { problem, remedy })
 }
 
-/// Returns the load that improves most, if the fullest broker gets at least 10 % less of it. `otherwise` returns the
-/// fullest broker's share without the change.
-fn uneven_load(goals: &[GoalProgress], otherwise: impl Fn(&GoalProgress) -> u64) -> Option<Problem> {
-    let helps = |goal: &&GoalProgress| goal.after_percent.saturating_mul(10) < otherwise(goal).saturating_mul(9);
-    let gain = |goal: &&GoalProgress| (otherwise(goal).saturating_sub(goal.after_percent), Reverse(goal.goal));
+/// Returns the load that improves most, if the fullest broker gets at least 10 % less of it.
+/// `otherwise` returns the fullest broker's share without the change.
+fn uneven_load(
+    goals: &[GoalProgress],
+    otherwise: impl Fn(&GoalProgress) -> u64,
+) -> Option<Problem> {
+    let helps = |goal: &&GoalProgress| {
+        goal.after_percent.saturating_mul(10) < otherwise(goal).saturating_mul(9)
+    };
+    let gain = |goal: &&GoalProgress| {
+        (
+            otherwise(goal).saturating_sub(goal.after_percent),
+            Reverse(goal.goal),
+        )
+    };
     let best = goals.iter().filter(helps).max_by_key(gain)?;
-    let GoalProgress { goal, before_percent, after_percent } = *best;
-    Some(Problem::UnevenLoad { goal, before_percent, after_percent })
+    let GoalProgress {
+        goal,
+        before_percent,
+        after_percent,
+    } = *best;
+    Some(Problem::UnevenLoad {
+        goal,
+        before_percent,
+        after_percent,
+    })
 }

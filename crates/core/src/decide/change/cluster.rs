@@ -21,7 +21,8 @@ pub(super) struct Cluster<'a> {
     pub(super) work: PlannedWork,
 }
 
-/// Returns whether a volume has so much space left that a small copy does no harm, however full it is.
+/// Returns whether a volume has so much space left that a small copy does no harm, however full it
+/// is.
 pub(super) fn takes_small_copy(volume: Volume) -> bool {
     SMALL_COPY_BYTES.saturating_mul(10) <= volume.free()
 }
@@ -32,9 +33,22 @@ impl<'a> Cluster<'a> {
         readings: &'a Readings,
         past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
     ) -> Result<Self, ChangeRefusal> {
-        let topology = &readings.topology.as_ref().ok_or(ChangeRefusal::ClusterUnknown)?.topology;
-        let excluded = ExcludedBrokers { drained: drained_brokers(past, topology), ..ExcludedBrokers::default() };
-        Ok(Self { readings, topology, moving: readings.moving_partitions(), excluded, work: PlannedWork::default() })
+        let topology = &readings
+            .topology
+            .as_ref()
+            .ok_or(ChangeRefusal::ClusterUnknown)?
+            .topology;
+        let excluded = ExcludedBrokers {
+            drained: drained_brokers(past, topology),
+            ..ExcludedBrokers::default()
+        };
+        Ok(Self {
+            readings,
+            topology,
+            moving: readings.moving_partitions(),
+            excluded,
+            work: PlannedWork::default(),
+        })
     }
 
     /// Gives no new replicas to brokers in maintenance, and no leadership to demoted ones.
@@ -44,7 +58,8 @@ impl<'a> Cluster<'a> {
         self
     }
 
-    /// Returns `false` if the broker is demoted or recovers from a failure, or if the settings exclude it.
+    /// Returns `false` if the broker is demoted or recovers from a failure, or if the settings
+    /// exclude it.
     pub(super) fn may_lead(&self, broker: BrokerId, policy: &Policy) -> bool {
         policy.score.promotion.get(&broker) != Some(&PromotionRule::Never)
             && !self.work.demoted.contains(&broker)
@@ -53,12 +68,19 @@ impl<'a> Cluster<'a> {
 
     pub(super) fn topic(&self, name: &TopicName) -> Result<(TopicId, &Topic), ChangeRefusal> {
         let mut topics = self.topology.topics.iter();
-        topics.find(|(_, topic)| topic.name == name.text()).map(|(id, topic)| (*id, topic)).ok_or_else(|| {
-            ChangeRefusal::UnknownTopic { topic: name.clone(), similar: self.topology.topics_like(name.text()) }
-        })
+        topics
+            .find(|(_, topic)| topic.name == name.text())
+            .map(|(id, topic)| (*id, topic))
+            .ok_or_else(|| ChangeRefusal::UnknownTopic {
+                topic: name.clone(),
+                similar: self.topology.topics_like(name.text()),
+            })
     }
 
-    pub(super) fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = (PartitionId, &Partition)> {
+    pub(super) fn partitions_of(
+        &self,
+        topic: TopicId,
+    ) -> impl Iterator<Item = (PartitionId, &Partition)> {
         self.topology.partitions_of(topic)
     }
 
@@ -66,16 +88,25 @@ impl<'a> Cluster<'a> {
         if self.topology.brokers.contains_key(&broker) {
             return Ok(());
         }
-        Err(ChangeRefusal::UnknownBroker { broker, known: self.topology.brokers.keys().copied().collect() })
+        Err(ChangeRefusal::UnknownBroker {
+            broker,
+            known: self.topology.brokers.keys().copied().collect(),
+        })
     }
 
-    /// Returns whether Kafka is moving the partition, or cannot because there is no leader to copy from.
+    /// Returns whether Kafka is moving the partition, or cannot because there is no leader to copy
+    /// from.
     pub(super) fn is_busy(&self, id: &PartitionId, partition: &Partition) -> bool {
         partition.leader.is_none() || partition.reassigning || self.moving.contains(id)
     }
 
     pub(super) fn active_brokers(&self) -> BTreeSet<BrokerId> {
-        self.topology.brokers.keys().copied().filter(|broker| self.topology.is_active(*broker)).collect()
+        self.topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| self.topology.is_active(*broker))
+            .collect()
     }
 
     /// Returns whether the broker can take replicas.
@@ -87,7 +118,11 @@ impl<'a> Cluster<'a> {
         self.topology.is_active(broker)
             && !self.excluded.drained.contains(&broker)
             && !self.excluded.maintenance.contains(&broker)
-            && self.readings.log_dirs.get(&broker).is_none_or(|known| has_disk(known))
+            && self
+                .readings
+                .log_dirs
+                .get(&broker)
+                .is_none_or(|known| has_disk(known))
     }
 
     fn rack(&self, broker: BrokerId) -> Option<&Rack> {
@@ -96,21 +131,34 @@ impl<'a> Cluster<'a> {
 
     /// Returns the number of racks of these brokers. Brokers without a rack count as one rack.
     pub(super) fn racks(&self, brokers: impl IntoIterator<Item = BrokerId>) -> usize {
-        brokers.into_iter().map(|broker| self.rack(broker)).collect::<BTreeSet<_>>().len()
+        brokers
+            .into_iter()
+            .map(|broker| self.rack(broker))
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     pub(super) fn usable_brokers(&self) -> impl Iterator<Item = BrokerId> {
-        self.topology.brokers.keys().copied().filter(|broker| self.is_usable(*broker))
+        self.topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| self.is_usable(*broker))
     }
 
     pub(super) fn has_racks(&self) -> bool {
-        self.topology.brokers.values().any(|broker| broker.rack.is_some())
+        self.topology
+            .brokers
+            .values()
+            .any(|broker| broker.rack.is_some())
     }
 
     /// Returns the size of the partition's largest replica.
     pub(super) fn bytes(&self, id: &PartitionId) -> Option<u64> {
         let replicas = self.topology.partitions.get(id)?.replicas.iter();
-        replicas.filter_map(|broker| self.readings.log_dirs.get(broker)?.replica_bytes(id)).max()
+        replicas
+            .filter_map(|broker| self.readings.log_dirs.get(broker)?.replica_bytes(id))
+            .max()
     }
 
     pub(super) fn disks(&self, broker: BrokerId) -> Option<Disks> {
@@ -118,16 +166,30 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn limits(copied_bytes_max: u64) -> BalanceLimits {
-        BalanceLimits { copied_bytes_max, disk_percent_max: DISK_PERCENT_MAX }
+        BalanceLimits {
+            copied_bytes_max,
+            disk_percent_max: DISK_PERCENT_MAX,
+        }
     }
 
     /// Returns the cluster as the optimiser needs it.
     pub(super) fn balance_input(&self, policy: &Policy) -> BalanceInput {
         let replica_bytes = self.mean_replica_bytes();
         let broker = |id: &BrokerId| {
-            let (rack, disk_bytes) = (self.rack(*id).cloned(), self.kafka_disk_bytes(*id, replica_bytes));
+            let (rack, disk_bytes) = (
+                self.rack(*id).cloned(),
+                self.kafka_disk_bytes(*id, replica_bytes),
+            );
             let may_lead = self.may_lead(*id, policy);
-            (*id, BrokerCapacity { rack, disk_bytes, usable: self.is_usable(*id), may_lead })
+            (
+                *id,
+                BrokerCapacity {
+                    rack,
+                    disk_bytes,
+                    usable: self.is_usable(*id),
+                    may_lead,
+                },
+            )
         };
         let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());
         let rates = per_replica(&self.readings.log_dirs, |dirs| dirs.rates());
@@ -135,8 +197,16 @@ impl<'a> Cluster<'a> {
         let partition = |(id, partition): (&PartitionId, &Partition)| PlacedPartition {
             id: *id,
             replicas: partition.replicas.clone(),
-            bytes: partition.replicas.iter().filter_map(|broker| sizes.get(id, *broker)).max().unwrap_or(0),
-            bytes_in_per_sec: partition.leader.and_then(|leader| rates.get(id, leader)).unwrap_or(0),
+            bytes: partition
+                .replicas
+                .iter()
+                .filter_map(|broker| sizes.get(id, *broker))
+                .max()
+                .unwrap_or(0),
+            bytes_in_per_sec: partition
+                .leader
+                .and_then(|leader| rates.get(id, leader))
+                .unwrap_or(0),
             bytes_out_per_sec: None,
             movable: !self.is_busy(id, partition),
         };
@@ -149,27 +219,52 @@ impl<'a> Cluster<'a> {
     fn mean_replica_bytes(&self) -> u64 {
         let brokers = self.readings.disk_usage.values();
         let bytes = brokers.fold(0, |sum: u64, (bytes, _)| sum.saturating_add(*bytes));
-        let replicas: usize = self.topology.partitions.values().map(|partition| partition.replicas.len()).sum();
+        let replicas: usize = self
+            .topology
+            .partitions
+            .values()
+            .map(|partition| partition.replicas.len())
+            .sum();
         bytes / u64::try_from(replicas).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Returns how large the disks would be for the same free space if they contained only replicas.
+    /// Returns how large the disks would be for the same free space if they contained only
+    /// replicas.
     ///
-    /// Kafka fills several disks unevenly. So only the replicas count that fit until the first disk is full, if all have the
-    /// mean size.
+    /// Kafka fills several disks unevenly. So only the replicas count that fit until the first disk
+    /// is full, if all have the mean size.
     fn kafka_disk_bytes(&self, broker: BrokerId, mean_replica_bytes: u64) -> Option<u64> {
         let known = self.readings.log_dirs.get(&broker)?;
         let (disks, replicas) = (known.disks()?, known.total_replica_bytes());
-        let sum = |bytes: fn(&Volume) -> u64| disks.volumes().iter().map(bytes).fold(0, u64::saturating_add);
+        let sum = |bytes: fn(&Volume) -> u64| {
+            disks
+                .volumes()
+                .iter()
+                .map(bytes)
+                .fold(0, u64::saturating_add)
+        };
         let other_files = sum(|volume| volume.used).saturating_sub(replicas);
-        let size = sum(|volume| volume.total).saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
+        let size = sum(|volume| volume.total)
+            .saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
         // Only a share of this size may be used.
-        let size_with = |more: u64| replicas.saturating_add(more) / u64::from(DISK_PERCENT_MAX) * 100 + 100;
-        let has_space = disks.volumes().iter().all(|volume| takes_small_copy(*volume));
+        let size_with =
+            |more: u64| replicas.saturating_add(more) / u64::from(DISK_PERCENT_MAX) * 100 + 100;
+        let has_space = disks
+            .volumes()
+            .iter()
+            .all(|volume| takes_small_copy(*volume));
         let size = match disks.volumes() {
             [_] => size,
-            _ => size.min(size_with(disks.room(mean_replica_bytes, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX))),
+            _ => size.min(size_with(disks.room(
+                mean_replica_bytes,
+                DISK_PERCENT_MAX,
+                MOVED_PARTITIONS_MAX,
+            ))),
         };
-        Some(if has_space { size.max(size_with(SMALL_COPY_BYTES)) } else { size })
+        Some(if has_space {
+            size.max(size_with(SMALL_COPY_BYTES))
+        } else {
+            size
+        })
     }
 }

@@ -1,14 +1,18 @@
-//! Turns new replicas into steps: copies in batches, with a throttle, and calculates what they cost.
+//! Turns new replicas into steps: copies in batches, with a throttle, and calculates what they
+//! cost.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::takes_small_copy;
-use super::{Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_COPY_BYTES, count, factor, min_isr};
+use super::{
+    Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_COPY_BYTES, count, factor,
+    min_isr,
+};
 use crate::decide::readings::Disks;
 use tanist_model::change::{
-    ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, DiskForecast, ReplicaChange,
-    SettingChange, SettingOwner,
+    ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+    DiskForecast, ReplicaChange, SettingChange, SettingOwner,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::plan::Risk;
@@ -24,7 +28,8 @@ const THROTTLED_FROM_BYTES: u64 = 100_000_000;
 /// Kafka refuses settings with more than 32,767 characters. The rest is enough for one more batch.
 const SETTING_CHARS_MAX: usize = 20_000;
 
-/// At most this many topics get their throttle in one step. A failover waits until such a step has ended.
+/// At most this many topics get their throttle in one step. A failover waits until such a step has
+/// ended.
 const THROTTLED_TOPICS_MAX: usize = 500;
 
 /// Returns whether a setting belongs to a throttle.
@@ -33,46 +38,83 @@ pub(super) fn is_throttle(name: &str) -> bool {
 }
 
 impl Planner<'_> {
-    /// Plans new replicas. The changes are carried out in the given order, except that leaders move first if nothing
-    /// has to be copied for them.
+    /// Plans new replicas. The changes are carried out in the given order, except that leaders move
+    /// first if nothing has to be copied for them.
     pub(super) fn change_replicas(
         &self,
         changes: impl IntoIterator<Item = ReplicaChange>,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let changes: Vec<ReplicaChange> = changes.into_iter().filter(|change| change.from != change.to).collect();
+        let changes: Vec<ReplicaChange> = changes
+            .into_iter()
+            .filter(|change| change.from != change.to)
+            .collect();
         if changes.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
         check_size(&changes)?;
         self.check_safety(&changes)?;
-        let new_leaders: Vec<ReplicaChange> = changes.iter().filter(|change| has_new_leader(change)).cloned().collect();
+        let new_leaders: Vec<ReplicaChange> = changes
+            .iter()
+            .filter(|change| has_new_leader(change))
+            .cloned()
+            .collect();
         let warnings = self.warnings(&changes);
         let racks = self.fewest_racks(&changes);
-        let leaders_percent = (!new_leaders.is_empty()).then(|| self.leaders_percent(&new_leaders)).flatten();
-        let (moved, reordered): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| change.moves_replicas());
-        let risk = if moved.is_empty() { Risk::Reversible } else { Risk::Costly };
+        let leaders_percent = (!new_leaders.is_empty())
+            .then(|| self.leaders_percent(&new_leaders))
+            .flatten();
+        let (moved, reordered): (Vec<_>, Vec<_>) = changes
+            .into_iter()
+            .partition(|change| change.moves_replicas());
+        let risk = if moved.is_empty() {
+            Risk::Reversible
+        } else {
+            Risk::Costly
+        };
         let batches = self.batches(moved);
-        let mut preview =
-            Costs::new(&self.cluster).of(batches.iter().map(Vec::as_slice), self.policy.change.throttle.0)?;
+        let mut preview = Costs::new(&self.cluster).of(
+            batches.iter().map(Vec::as_slice),
+            self.policy.change.throttle.0,
+        )?;
         (preview.racks, preview.leaders_percent) = (racks, leaders_percent);
         let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
-        // Without a throttle, this step is empty. It keeps a stopped change active until its copies are cancelled.
+        // Without a throttle, this step is empty. It keeps a stopped change active until its copies
+        // are cancelled.
         let finally = (!batches.is_empty()).then(|| match throttle {
             Some(_) => remove_throttle(&batches, &active),
-            None => ChangeStep::ChangeSettings { settings: Vec::new() },
+            None => ChangeStep::ChangeSettings {
+                settings: Vec::new(),
+            },
         });
         steps.extend(copy_steps(batches, throttle, &active));
         // If a broker with the old leader keeps its replica, Kafka leaves the leadership there.
-        let late: Vec<ReplicaChange> = new_leaders.into_iter().filter(|change| change.moves_replicas()).collect();
+        let late: Vec<ReplicaChange> = new_leaders
+            .into_iter()
+            .filter(|change| change.moves_replicas())
+            .collect();
         steps.extend(self.leader_steps(&late));
-        Ok(ChangePlan { request: self.request.clone(), risk, steps, finally, preview, warnings })
+        Ok(ChangePlan {
+            request: self.request.clone(),
+            risk,
+            steps,
+            finally,
+            preview,
+            warnings,
+        })
     }
 
     /// Returns the steps that reorder these replicas and elect the first ones.
-    pub(super) fn leader_steps(&self, changes: &[ReplicaChange]) -> impl Iterator<Item = ChangeStep> {
-        changes.chunks(self.partitions_per_step()).map(|batch| ChangeStep::MoveLeaders { partitions: batch.to_vec() })
+    pub(super) fn leader_steps(
+        &self,
+        changes: &[ReplicaChange],
+    ) -> impl Iterator<Item = ChangeStep> {
+        changes
+            .chunks(self.partitions_per_step())
+            .map(|batch| ChangeStep::MoveLeaders {
+                partitions: batch.to_vec(),
+            })
     }
 
     /// Refuses changes that would make a partition less safe.
@@ -81,19 +123,31 @@ impl Planner<'_> {
             let partition = self.cluster.topology.partitions.get(&change.partition)?;
             partition.min_isr(self.cluster.topology.topics.get(&change.partition.topic))
         };
-        let too_low = changes.iter().filter_map(|change| min_isr(change).filter(|lowest| change.to.len() < *lowest));
+        let too_low = changes
+            .iter()
+            .filter_map(|change| min_isr(change).filter(|lowest| change.to.len() < *lowest));
         if let Some(lowest) = too_low.max() {
-            return Err(ChangeRefusal::FactorTooLow { lowest: factor(lowest), nearest: None });
+            return Err(ChangeRefusal::FactorTooLow {
+                lowest: factor(lowest),
+                nearest: None,
+            });
         }
         // A drain may have spread replicas better than they were.
-        let restores = matches!(self.request, ChangeRequest::Return { .. } | ChangeRequest::Undo { .. });
+        let restores = matches!(
+            self.request,
+            ChangeRequest::Return { .. } | ChangeRequest::Undo { .. }
+        );
         let (mut unhealthy, mut fewer_racks) = (Vec::new(), Vec::new());
         for change in changes {
-            let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else { continue };
+            let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else {
+                continue;
+            };
             let needed = min_isr(change).unwrap_or(1).min(partition.isr.len());
             // Kafka removes replicas only when all new ones are in sync.
-            let will_be_in_sync = |id: &BrokerId| partition.isr.contains(id) || !change.from.contains(id);
-            let in_sync: Vec<BrokerId> = change.to.iter().copied().filter(will_be_in_sync).collect();
+            let will_be_in_sync =
+                |id: &BrokerId| partition.isr.contains(id) || !change.from.contains(id);
+            let in_sync: Vec<BrokerId> =
+                change.to.iter().copied().filter(will_be_in_sync).collect();
             let racks_before = self.cluster.racks(partition.isr.iter().copied());
             if self.cluster.is_busy(&change.partition, partition) || in_sync.len() < needed {
                 unhealthy.push(change.partition);
@@ -102,53 +156,83 @@ impl Planner<'_> {
             }
         }
         if !unhealthy.is_empty() {
-            return Err(ChangeRefusal::Unhealthy { partitions: self.named(unhealthy) });
+            return Err(ChangeRefusal::Unhealthy {
+                partitions: self.named(unhealthy),
+            });
         }
-        let waiting = changes.iter().filter_map(|change| Some((self.awaited_broker(change)?, change.partition)));
+        let waiting = changes
+            .iter()
+            .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)));
         let waiting: Vec<(BrokerId, PartitionId)> = waiting.collect();
         if let Some((broker, _)) = waiting.first().copied() {
-            let partitions = self.named(waiting.into_iter().filter(|(other, _)| *other == broker).map(|(_, id)| id));
+            let partitions = self.named(
+                waiting
+                    .into_iter()
+                    .filter(|(other, _)| *other == broker)
+                    .map(|(_, id)| id),
+            );
             let nearest = Box::new(ChangeRequest::Drain { broker });
-            return Err(ChangeRefusal::ReplicaDown { broker, partitions, nearest });
+            return Err(ChangeRefusal::ReplicaDown {
+                broker,
+                partitions,
+                nearest,
+            });
         }
         if !fewer_racks.is_empty() {
             let (partitions, excluded) = (self.named(fewer_racks), self.cluster.excluded.clone());
-            return Err(ChangeRefusal::FewerRacks { partitions, excluded });
+            return Err(ChangeRefusal::FewerRacks {
+                partitions,
+                excluded,
+            });
         }
         Ok(())
     }
 
-    /// Returns a broker that is down, keeps its replica, and must return before Kafka can end the move. Kafka 4.3 waits only
-    /// if the partition gets fewer replicas (KAFKA-19975).
+    /// Returns a broker that is down, keeps its replica, and must return before Kafka can end the
+    /// move. Kafka 4.3 waits only if the partition gets fewer replicas (KAFKA-19975).
     pub(super) fn awaited_broker(&self, change: &ReplicaChange) -> Option<BrokerId> {
         let partition = self.cluster.topology.partitions.get(&change.partition)?;
         let must_wait = change.to.len() < change.from.len()
             || change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas();
-        let mut kept = change.to.iter().copied().filter(|broker| change.from.contains(broker));
-        let is_down = |broker: &BrokerId| !partition.isr.contains(broker) && !self.cluster.topology.is_active(*broker);
+        let mut kept = change
+            .to
+            .iter()
+            .copied()
+            .filter(|broker| change.from.contains(broker));
+        let is_down = |broker: &BrokerId| {
+            !partition.isr.contains(broker) && !self.cluster.topology.is_active(*broker)
+        };
         kept.find(is_down).filter(|_| must_wait)
     }
 
     fn warnings(&self, changes: &[ReplicaChange]) -> Vec<ChangeWarning> {
         let usable_racks = self.cluster.racks(self.cluster.usable_brokers());
-        let shares_rack =
-            |change: &&ReplicaChange| self.cluster.racks(change.to.iter().copied()) < usable_racks.min(change.to.len());
+        let shares_rack = |change: &&ReplicaChange| {
+            self.cluster.racks(change.to.iter().copied()) < usable_racks.min(change.to.len())
+        };
         let shared = count(changes.iter().filter(shares_rack).count());
         let mut warnings = Vec::new();
         if 0 < shared {
             warnings.push(ChangeWarning::SharedRacks { partitions: shared });
         }
-        let is_unknown =
-            |change: &ReplicaChange| change.copies_data() && self.cluster.bytes(&change.partition).is_none();
+        let is_unknown = |change: &ReplicaChange| {
+            change.copies_data() && self.cluster.bytes(&change.partition).is_none()
+        };
         if changes.iter().any(is_unknown) {
             warnings.push(ChangeWarning::SizesUnknown);
         }
-        let no_spare = changes.iter().filter_map(|change| self.lost_spare_copy(change)).min();
-        warnings.extend(no_spare.map(|(replicas, min_isr)| ChangeWarning::NoCopyToSpare { replicas, min_isr }));
+        let no_spare = changes
+            .iter()
+            .filter_map(|change| self.lost_spare_copy(change))
+            .min();
+        warnings.extend(
+            no_spare.map(|(replicas, min_isr)| ChangeWarning::NoCopyToSpare { replicas, min_isr }),
+        );
         warnings
     }
 
-    /// Returns the new number of replicas and `min.insync.replicas` if the partition has no copy to spare afterwards.
+    /// Returns the new number of replicas and `min.insync.replicas` if the partition has no copy to
+    /// spare afterwards.
     fn lost_spare_copy(&self, change: &ReplicaChange) -> Option<(u16, u16)> {
         let min_isr = min_isr(self.cluster.topology.topics.get(&change.partition.topic)?);
         let replicas = factor(change.to.len());
@@ -160,48 +244,72 @@ impl Planner<'_> {
             return None;
         }
         let fewest = |replicas: fn(&ReplicaChange) -> &Vec<BrokerId>| {
-            changes.iter().map(|change| count(self.cluster.racks(replicas(change).iter().copied()))).min()
+            changes
+                .iter()
+                .map(|change| count(self.cluster.racks(replicas(change).iter().copied())))
+                .min()
         };
         Some((fewest(|change| &change.from)?, fewest(|change| &change.to)?))
     }
 
-    /// Returns the largest number of preferred leaders of a broker before and after, in percent of the mean.
+    /// Returns the largest number of preferred leaders of a broker before and after, in percent of
+    /// the mean.
     fn leaders_percent(&self, new_leaders: &[ReplicaChange]) -> Option<(u32, u32)> {
         let topology = self.cluster.topology;
         let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for first in topology.partitions.values().filter_map(|partition| partition.replicas.first()) {
+        for first in topology
+            .partitions
+            .values()
+            .filter_map(|partition| partition.replicas.first())
+        {
             *leaders.entry(*first).or_default() += 1;
         }
         let brokers = self.cluster.usable_brokers().count();
         let fullest = |leaders: &BTreeMap<BrokerId, usize>| {
-            let most = leaders.values().max()?.saturating_mul(100).saturating_mul(brokers);
+            let most = leaders
+                .values()
+                .max()?
+                .saturating_mul(100)
+                .saturating_mul(brokers);
             most.checked_div(topology.partitions.len()).map(count)
         };
         let before = fullest(&leaders)?;
         for change in new_leaders {
             if let (Some(old), Some(new)) = (change.from.first(), change.to.first()) {
                 *leaders.entry(*new).or_default() += 1;
-                leaders.entry(*old).and_modify(|count| *count = count.saturating_sub(1));
+                leaders
+                    .entry(*old)
+                    .and_modify(|count| *count = count.saturating_sub(1));
             }
         }
         Some((before, fullest(&leaders)?))
     }
 
     fn partitions_per_step(&self) -> usize {
-        usize::try_from(self.policy.limits.partitions_per_batch).unwrap_or(1).max(1)
+        usize::try_from(self.policy.limits.partitions_per_batch)
+            .unwrap_or(1)
+            .max(1)
     }
 
-    /// Splits the changes, so that each batch ends soon. Partitions without new replicas need no time.
+    /// Splits the changes, so that each batch ends soon. Partitions without new replicas need no
+    /// time.
     fn batches(&self, changes: Vec<ReplicaChange>) -> Vec<Vec<ReplicaChange>> {
-        let (copies, removals): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| change.copies_data());
+        let (copies, removals): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|change| change.copies_data());
         let mut batches: Vec<Vec<ReplicaChange>> = Vec::new();
         let mut batch_bytes = 0_u64;
         for change in copies {
             let replicas = u64::try_from(change.added().count()).unwrap_or(u64::MAX);
-            let bytes = self.cluster.bytes(&change.partition).unwrap_or(0).saturating_mul(replicas);
+            let bytes = self
+                .cluster
+                .bytes(&change.partition)
+                .unwrap_or(0)
+                .saturating_mul(replicas);
             batch_bytes = batch_bytes.saturating_add(bytes);
             match batches.last_mut() {
-                Some(batch) if batch.len() < BATCH_PARTITIONS_MAX && batch_bytes <= BATCH_BYTES_MAX => {
+                Some(batch)
+                    if batch.len() < BATCH_PARTITIONS_MAX && batch_bytes <= BATCH_BYTES_MAX =>
+                {
                     batch.push(change);
                 }
                 _ => {
@@ -210,7 +318,11 @@ impl Planner<'_> {
                 }
             }
         }
-        batches.extend(removals.chunks(self.partitions_per_step()).map(<[ReplicaChange]>::to_vec));
+        batches.extend(
+            removals
+                .chunks(self.partitions_per_step())
+                .map(<[ReplicaChange]>::to_vec),
+        );
         batches
     }
 }
@@ -234,7 +346,9 @@ fn copy_steps(
     active: &BTreeSet<BrokerId>,
 ) -> Vec<ChangeStep> {
     let reassign = |partitions: Vec<ReplicaChange>| ChangeStep::Reassign { partitions };
-    let Some(rate) = throttle_bytes_per_s else { return batches.into_iter().map(reassign).collect() };
+    let Some(rate) = throttle_bytes_per_s else {
+        return batches.into_iter().map(reassign).collect();
+    };
     let mut settings = broker_rates(&batches, active, Some(rate));
     let (mut steps, mut batches) = (Vec::new(), batches.into_iter().peekable());
     while batches.peek().is_some() {
@@ -251,7 +365,9 @@ fn copy_steps(
             named.map(move |(name, replicas)| topic_setting(topic, name, Some(replicas)))
         }));
         if !settings.is_empty() {
-            steps.push(ChangeStep::ChangeSettings { settings: std::mem::take(&mut settings) });
+            steps.push(ChangeStep::ChangeSettings {
+                settings: std::mem::take(&mut settings),
+            });
         }
         steps.append(&mut copies);
     }
@@ -260,7 +376,9 @@ fn copy_steps(
 
 fn remove_throttle(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>) -> ChangeStep {
     let mut settings = broker_rates(batches, active, None);
-    let topics: BTreeSet<TopicId> = copies(batches).map(|change| change.partition.topic).collect();
+    let topics: BTreeSet<TopicId> = copies(batches)
+        .map(|change| change.partition.topic)
+        .collect();
     for topic in topics {
         settings.extend(THROTTLED_REPLICAS.map(|name| topic_setting(topic, name, None)));
     }
@@ -268,24 +386,39 @@ fn remove_throttle(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>) 
 }
 
 fn copies(batches: &[Vec<ReplicaChange>]) -> impl Iterator<Item = &ReplicaChange> {
-    batches.iter().flatten().filter(|change| change.copies_data())
+    batches
+        .iter()
+        .flatten()
+        .filter(|change| change.copies_data())
 }
 
 /// Only running brokers copy anything, and others may not accept settings.
-fn broker_rates(batches: &[Vec<ReplicaChange>], active: &BTreeSet<BrokerId>, rate: Option<u64>) -> Vec<SettingChange> {
+fn broker_rates(
+    batches: &[Vec<ReplicaChange>],
+    active: &BTreeSet<BrokerId>,
+    rate: Option<u64>,
+) -> Vec<SettingChange> {
     let brokers: BTreeSet<BrokerId> = copies(batches)
         .flat_map(|change| change.from.iter().copied().chain(change.added()))
         .filter(|broker| active.contains(broker))
         .collect();
     let setting = |broker: BrokerId| {
-        let (owner, to) = (SettingOwner::Broker(broker), rate.map(|rate| rate.to_string()));
-        THROTTLE_RATES.map(|name| SettingChange { owner, name: name.to_owned(), from: None, to: to.clone() })
+        let (owner, to) = (
+            SettingOwner::Broker(broker),
+            rate.map(|rate| rate.to_string()),
+        );
+        THROTTLE_RATES.map(|name| SettingChange {
+            owner,
+            name: name.to_owned(),
+            from: None,
+            to: to.clone(),
+        })
     };
     brokers.into_iter().flat_map(setting).collect()
 }
 
-/// Adds the replicas that a batch copies: those that may send, and those that receive (KIP-73). Returns `true` if the
-/// settings have no space for another batch.
+/// Adds the replicas that a batch copies: those that may send, and those that receive (KIP-73).
+/// Returns `true` if the settings have no space for another batch.
 fn name_throttled(throttled: &mut BTreeMap<TopicId, [String; 2]>, batch: &[ReplicaChange]) -> bool {
     let mut is_full = false;
     for change in batch.iter().filter(|change| change.copies_data()) {
@@ -297,7 +430,11 @@ fn name_throttled(throttled: &mut BTreeMap<TopicId, [String; 2]>, batch: &[Repli
     is_full || THROTTLED_TOPICS_MAX < throttled.len()
 }
 
-fn name_replicas(names: &mut String, partition: PartitionId, brokers: impl Iterator<Item = BrokerId>) {
+fn name_replicas(
+    names: &mut String,
+    partition: PartitionId,
+    brokers: impl Iterator<Item = BrokerId>,
+) {
     for broker in brokers {
         let comma = if names.is_empty() { "" } else { "," };
         names.push_str(&format!("{comma}{}:{}", partition.number, broker.0));
@@ -305,7 +442,12 @@ fn name_replicas(names: &mut String, partition: PartitionId, brokers: impl Itera
 }
 
 fn topic_setting(topic: TopicId, name: &str, to: Option<String>) -> SettingChange {
-    SettingChange { owner: SettingOwner::Topic(topic), name: name.to_owned(), from: None, to }
+    SettingChange {
+        owner: SettingOwner::Topic(topic),
+        name: name.to_owned(),
+        from: None,
+        to,
+    }
 }
 
 /// Follows the disks and the traffic of the brokers from batch to batch.
@@ -323,7 +465,14 @@ pub(super) struct Costs<'a> {
 impl<'a> Costs<'a> {
     pub(super) fn new(cluster: &'a Cluster<'a>) -> Self {
         let (disks, sent, received) = Default::default();
-        Self { cluster, disks, sent, received, critical_path_bytes: 0, are_sizes_known: true }
+        Self {
+            cluster,
+            disks,
+            sent,
+            received,
+            critical_path_bytes: 0,
+            are_sizes_known: true,
+        }
     }
 
     /// Refuses if a disk would become too full.
@@ -335,15 +484,29 @@ impl<'a> Costs<'a> {
         for batch in batches {
             self.add(batch)?;
         }
-        let total = self.received.values().fold(0, |sum: u64, bytes| sum.saturating_add(*bytes));
+        let total = self
+            .received
+            .values()
+            .fold(0, |sum: u64, bytes| sum.saturating_add(*bytes));
         let is_throttled = THROTTLED_FROM_BYTES <= total || !self.are_sizes_known;
-        let busiest = self.sent.iter().chain(&self.received).max_by_key(|(broker, bytes)| (**bytes, **broker));
+        let busiest = self
+            .sent
+            .iter()
+            .chain(&self.received)
+            .max_by_key(|(broker, bytes)| (**bytes, **broker));
         Ok(ChangePreview {
             bytes: self.are_sizes_known.then_some(total),
             throttle_bytes_per_s: is_throttled.then_some(rate),
-            seconds: (is_throttled && self.are_sizes_known).then(|| self.critical_path_bytes.div_ceil(rate.max(1))),
-            busiest_broker: busiest.filter(|(_, bytes)| 0 < **bytes).map(|(broker, bytes)| (*broker, *bytes)),
-            fullest_disk: if self.received.is_empty() { None } else { self.fullest_disk() },
+            seconds: (is_throttled && self.are_sizes_known)
+                .then(|| self.critical_path_bytes.div_ceil(rate.max(1))),
+            busiest_broker: busiest
+                .filter(|(_, bytes)| 0 < **bytes)
+                .map(|(broker, bytes)| (*broker, *bytes)),
+            fullest_disk: if self.received.is_empty() {
+                None
+            } else {
+                self.fullest_disk()
+            },
             ..ChangePreview::default()
         })
     }
@@ -358,16 +521,28 @@ impl<'a> Costs<'a> {
             let known = self.cluster.bytes(&change.partition);
             self.are_sizes_known &= known.is_some();
             let bytes = known.unwrap_or(0);
-            let leader = self.cluster.topology.partitions.get(&change.partition).and_then(|partition| partition.leader);
+            let leader = self
+                .cluster
+                .topology
+                .partitions
+                .get(&change.partition)
+                .and_then(|partition| partition.leader);
             for broker in change.added() {
-                leader.into_iter().for_each(|leader| add(true, leader, bytes));
+                leader
+                    .into_iter()
+                    .for_each(|leader| add(true, leader, bytes));
                 add(false, broker, bytes);
             }
         }
-        self.critical_path_bytes =
-            self.critical_path_bytes.saturating_add(traffic.values().max().copied().unwrap_or(0));
+        self.critical_path_bytes = self
+            .critical_path_bytes
+            .saturating_add(traffic.values().max().copied().unwrap_or(0));
         for ((sends, broker), bytes) in traffic {
-            let sums = if sends { &mut self.sent } else { &mut self.received };
+            let sums = if sends {
+                &mut self.sent
+            } else {
+                &mut self.received
+            };
             let sum = sums.entry(broker).or_default();
             *sum = sum.saturating_add(bytes);
         }
@@ -380,13 +555,19 @@ impl<'a> Costs<'a> {
             }
         }
         let receivers: BTreeSet<BrokerId> = batch.iter().flat_map(ReplicaChange::added).collect();
-        receivers.into_iter().try_for_each(|broker| self.check_disks(broker))?;
+        receivers
+            .into_iter()
+            .try_for_each(|broker| self.check_disks(broker))?;
         // Kafka deletes the old replicas when the new ones are in sync.
         for change in batch {
             for broker in change.removed() {
-                let Some(known) = self.cluster.readings.log_dirs.get(&broker) else { continue };
+                let Some(known) = self.cluster.readings.log_dirs.get(&broker) else {
+                    continue;
+                };
                 let bytes = known.replica_bytes(&change.partition).unwrap_or(0);
-                self.change_disks(broker, |disks| disks.remove(known.dir_of(&change.partition), bytes));
+                self.change_disks(broker, |disks| {
+                    disks.remove(known.dir_of(&change.partition), bytes)
+                });
             }
         }
         Ok(())
@@ -394,7 +575,8 @@ impl<'a> Costs<'a> {
 
     fn change_disks(&mut self, broker: BrokerId, change: impl FnOnce(&mut Disks)) {
         if !self.disks.contains_key(&broker) {
-            self.disks.extend(self.cluster.disks(broker).map(|disks| (broker, disks)));
+            self.disks
+                .extend(self.cluster.disks(broker).map(|disks| (broker, disks)));
         }
         if let Some(disks) = self.disks.get_mut(&broker) {
             change(disks);
@@ -403,12 +585,18 @@ impl<'a> Costs<'a> {
 
     /// Refuses if a disk gets too full. Small copies are possible as long as it has enough space.
     fn check_disks(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
-        let (Some(before), Some(after)) = (self.cluster.disks(broker), self.disks.get(&broker)) else { return Ok(()) };
+        let (Some(before), Some(after)) = (self.cluster.disks(broker), self.disks.get(&broker))
+        else {
+            return Ok(());
+        };
         for (before, after) in before.volumes().iter().zip(after.volumes()) {
             let added = after.used.saturating_sub(before.used);
             let is_small = added <= SMALL_COPY_BYTES && takes_small_copy(*before);
             if u16::from(DISK_PERCENT_MAX) < after.percent() && 0 < added && !is_small {
-                return Err(ChangeRefusal::DiskWouldFill { broker, percent: after.percent() });
+                return Err(ChangeRefusal::DiskWouldFill {
+                    broker,
+                    percent: after.percent(),
+                });
             }
         }
         Ok(())
@@ -421,7 +609,11 @@ impl<'a> Costs<'a> {
             let after = self.disks.get(broker).unwrap_or(&before);
             let [percent_before, percent_after] =
                 [&before, after].map(|disks| u8::try_from(disks.percent()).unwrap_or(u8::MAX));
-            Some(DiskForecast { broker: *broker, percent_before, percent_after })
+            Some(DiskForecast {
+                broker: *broker,
+                percent_before,
+                percent_after,
+            })
         };
         let forecasts = self.cluster.topology.brokers.keys().filter_map(forecast);
         forecasts.max_by_key(|disk| (disk.percent_after, Reverse(disk.broker)))

@@ -1,7 +1,8 @@
-//! Requests that move the leadership away from brokers and back. Only the order of the replicas changes.
+//! Requests that move the leadership away from brokers and back. Only the order of the replicas
+//! changes.
 //!
-//! An election alone would not last: every five minutes, Kafka elects the first replica of each partition
-//! (`auto.leader.rebalance.enable`). So a demoted broker becomes the last replica.
+//! An election alone would not last: every five minutes, Kafka elects the first replica of each
+//! partition (`auto.leader.rebalance.enable`). So a demoted broker becomes the last replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,32 +19,53 @@ impl Planner<'_> {
     pub(super) fn demote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
         let (topology, work) = (self.cluster.topology, &self.cluster.work);
-        let is_demoted = |broker: &BrokerId| brokers.contains(broker) || work.demoted.contains(broker);
+        let is_demoted =
+            |broker: &BrokerId| brokers.contains(broker) || work.demoted.contains(broker);
         let can_take_over = |broker: &BrokerId| {
             let is_free = !brokers.contains(broker) && !work.maintenance.contains(broker);
             is_free && topology.is_active(*broker) && self.cluster.may_lead(*broker, self.policy)
         };
         let mut led: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for leader in topology.partitions.values().filter_map(|partition| partition.leader) {
+        for leader in topology
+            .partitions
+            .values()
+            .filter_map(|partition| partition.leader)
+        {
             *led.entry(leader).or_default() += 1;
         }
         let (mut changes, mut kept) = (Vec::new(), Vec::new());
         for (id, partition) in &topology.partitions {
             let preferred = partition.replicas.first().copied();
-            let is_led = partition.leader.is_some_and(|leader| brokers.contains(&leader));
+            let is_led = partition
+                .leader
+                .is_some_and(|leader| brokers.contains(&leader));
             if !is_led && !preferred.is_some_and(|preferred| brokers.contains(&preferred)) {
                 continue;
             }
             let rank = |broker: &BrokerId| {
-                (Some(*broker) != partition.leader, Some(*broker) != preferred, led.get(broker).copied(), *broker)
+                (
+                    Some(*broker) != partition.leader,
+                    Some(*broker) != preferred,
+                    led.get(broker).copied(),
+                    *broker,
+                )
             };
-            let successor = partition.isr.iter().copied().filter(can_take_over).min_by_key(rank);
+            let successor = partition
+                .isr
+                .iter()
+                .copied()
+                .filter(can_take_over)
+                .min_by_key(rank);
             match successor {
                 Some(successor) if !self.cluster.is_busy(id, partition) => {
                     *led.entry(successor).or_default() += usize::from(is_led);
                     let mut to = with_demoted_last(&partition.replicas, is_demoted);
                     to.sort_by_key(|broker| *broker != successor);
-                    changes.push(ReplicaChange { partition: *id, from: partition.replicas.clone(), to });
+                    changes.push(ReplicaChange {
+                        partition: *id,
+                        from: partition.replicas.clone(),
+                        to,
+                    });
                 }
                 _ if is_led => kept.push(*id),
                 _ => {}
@@ -51,13 +73,19 @@ impl Planner<'_> {
         }
         let mut plan = self.move_leaders(&changes)?;
         if !kept.is_empty() {
-            plan.warnings.push(ChangeWarning::KeepsLeading { partitions: self.named(kept) });
+            plan.warnings.push(ChangeWarning::KeepsLeading {
+                partitions: self.named(kept),
+            });
         }
         Ok(plan)
     }
 
-    /// Restores the replica orders from before the demotion. Brokers that stay demoted stay at the end.
-    pub(super) fn promote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
+    /// Restores the replica orders from before the demotion. Brokers that stay demoted stay at the
+    /// end.
+    pub(super) fn promote(
+        &self,
+        brokers: &BTreeSet<BrokerId>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
         let (topology, work) = (self.cluster.topology, &self.cluster.work);
         if let Some(broker) = brokers.difference(&work.demoted).next() {
@@ -66,13 +94,17 @@ impl Planner<'_> {
         if let Some(broker) = brokers.intersection(&work.maintenance).next() {
             return Err(ChangeRefusal::InMaintenance { broker: *broker });
         }
-        let stays_demoted = |broker: &BrokerId| work.demoted.contains(broker) && !brokers.contains(broker);
+        let stays_demoted =
+            |broker: &BrokerId| work.demoted.contains(broker) && !brokers.contains(broker);
         let (mut changes, mut not_in_sync) = (Vec::new(), Vec::new());
         for (id, order) in &work.orders_before_demotion {
-            let (Some(partition), Some(first)) = (topology.partitions.get(id), order.first()) else { continue };
+            let (Some(partition), Some(first)) = (topology.partitions.get(id), order.first())
+            else {
+                continue;
+            };
             // Somebody else may have moved the partition to other brokers.
-            let is_theirs =
-                has_same_brokers(&partition.replicas, order) && order.iter().any(|broker| brokers.contains(broker));
+            let is_theirs = has_same_brokers(&partition.replicas, order)
+                && order.iter().any(|broker| brokers.contains(broker));
             if !is_theirs || stays_demoted(first) || work.maintenance.contains(first) {
                 continue;
             }
@@ -80,11 +112,17 @@ impl Planner<'_> {
             if brokers.contains(first) && !partition.isr.contains(first) {
                 not_in_sync.push(*id);
             } else if to != partition.replicas {
-                changes.push(ReplicaChange { partition: *id, from: partition.replicas.clone(), to });
+                changes.push(ReplicaChange {
+                    partition: *id,
+                    from: partition.replicas.clone(),
+                    to,
+                });
             }
         }
         if !not_in_sync.is_empty() {
-            return Err(ChangeRefusal::Unhealthy { partitions: self.named(not_in_sync) });
+            return Err(ChangeRefusal::Unhealthy {
+                partitions: self.named(not_in_sync),
+            });
         }
         self.move_leaders(&changes)
     }
@@ -93,12 +131,19 @@ impl Planner<'_> {
         if brokers.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
-        brokers.iter().try_for_each(|broker| self.cluster.check_broker(*broker))
+        brokers
+            .iter()
+            .try_for_each(|broker| self.cluster.check_broker(*broker))
     }
 
-    /// Returns a plan even if no leader moves, because the plan also decides whether the brokers get leadership later.
+    /// Returns a plan even if no leader moves, because the plan also decides whether the brokers
+    /// get leadership later.
     fn move_leaders(&self, changes: &[ReplicaChange]) -> Result<ChangePlan, ChangeRefusal> {
         check_size(changes)?;
-        Ok(self.plan(Risk::Reversible, self.leader_steps(changes).collect(), Vec::new()))
+        Ok(self.plan(
+            Risk::Reversible,
+            self.leader_steps(changes).collect(),
+            Vec::new(),
+        ))
     }
 }

@@ -13,11 +13,12 @@ use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId};
 
-/// By how much the share of the busiest broker must grow until that is worse: half of what a broker has on average. The
-/// traffic of single partitions changes all the time.
+/// By how much the share of the busiest broker must grow until that is worse: half of what a broker
+/// has on average. The traffic of single partitions changes all the time.
 const BUSIER_BY_PERCENT: u32 = 50;
 
-/// Measures what the change can make better or worse. Returns `None` if Tanist does not know the cluster.
+/// Measures what the change can make better or worse. Returns `None` if Tanist does not know the
+/// cluster.
 ///
 /// `past` is the same as for [`plan_change`](super::plan_change).
 pub fn measure(
@@ -27,23 +28,41 @@ pub fn measure(
 ) -> Option<Measurement> {
     let cluster = Cluster::new(readings, past).ok()?;
     let topology = cluster.topology;
-    let leaders = readings.topology.as_ref()?.loads.iter().map(|(id, load)| (*id, u64::from(load.partitions_led)));
-    let traffic = readings.disk_usage.iter().filter_map(|(id, (_, bytes_per_s))| Some((*id, (*bytes_per_s)?)));
+    let leaders = readings
+        .topology
+        .as_ref()?
+        .loads
+        .iter()
+        .map(|(id, load)| (*id, u64::from(load.partitions_led)));
+    let traffic = readings
+        .disk_usage
+        .iter()
+        .filter_map(|(id, (_, bytes_per_s))| Some((*id, (*bytes_per_s)?)));
     let disk_percent = |broker: &BrokerId| u8::try_from(cluster.disks(*broker)?.percent()).ok();
     let racks = |change: &ReplicaChange| {
         let partition = topology.partitions.get(&change.partition)?;
         Some(count(cluster.racks(partition.replicas.iter().copied())))
     };
     let mut measurement = Measurement {
-        leaders_percent: cluster.highest_share(leaders, 0).map(|(_, percent)| percent),
+        leaders_percent: cluster
+            .highest_share(leaders, 0)
+            .map(|(_, percent)| percent),
         busiest_broker: cluster.highest_share(traffic, NEGLIGIBLE_BYTES_PER_SEC),
         fullest_disk_percent: topology.brokers.keys().filter_map(disk_percent).max(),
-        racks: if cluster.has_racks() { moved_partitions(plan).filter_map(racks).min() } else { None },
+        racks: if cluster.has_racks() {
+            moved_partitions(plan).filter_map(racks).min()
+        } else {
+            None
+        },
         ..Measurement::default()
     };
     for row @ (_, partition, _) in topology.partitions_with_topics() {
-        let is_refusing = !FreshFailures::default().outlook(topology, row).now.accepts_writes();
-        let lacks_replica = partition.isr.len() < partition.replicas.len() && !partition.reassigning;
+        let is_refusing = !FreshFailures::default()
+            .outlook(topology, row)
+            .now
+            .accepts_writes();
+        let lacks_replica =
+            partition.isr.len() < partition.replicas.len() && !partition.reassigning;
         measurement.refusing_writes += u32::from(is_refusing);
         measurement.under_replicated += u32::from(lacks_replica);
     }
@@ -51,7 +70,8 @@ pub fn measure(
 }
 
 impl Cluster<'_> {
-    /// Returns the broker with the highest load, and its share of the mean in percent. `None` if the mean is negligible.
+    /// Returns the broker with the highest load, and its share of the mean in percent. `None` if
+    /// the mean is negligible.
     fn highest_share(
         &self,
         loads: impl Iterator<Item = (BrokerId, u64)>,
@@ -63,8 +83,12 @@ impl Cluster<'_> {
             total = total.saturating_add(load);
             highest = highest.max(Some((load, Reverse(broker))));
         }
-        let (load, Reverse(broker)) = highest.filter(|_| negligible_mean.saturating_mul(brokers) < total)?;
-        let percent = load.saturating_mul(100).saturating_mul(brokers).checked_div(total)?;
+        let (load, Reverse(broker)) =
+            highest.filter(|_| negligible_mean.saturating_mul(brokers) < total)?;
+        let percent = load
+            .saturating_mul(100)
+            .saturating_mul(brokers)
+            .checked_div(total)?;
         Some((broker, u32::try_from(percent).unwrap_or(u32::MAX)))
     }
 }
@@ -78,7 +102,9 @@ pub fn change_effect(
     readings: &Readings,
 ) -> ChangeEffect {
     let leads_more = |broker: BrokerId| {
-        moved_partitions(plan).any(|change| change.to.first() == Some(&broker) && change.from.first() != Some(&broker))
+        moved_partitions(plan).any(|change| {
+            change.to.first() == Some(&broker) && change.from.first() != Some(&broker)
+        })
     };
     let is_busier = match (before.busiest_broker, after.busiest_broker) {
         (Some((_, before)), Some((broker, after))) => {
@@ -87,25 +113,49 @@ pub fn change_effect(
         _ => false,
     };
     let applies = [
-        (Worsening::RefusingWrites, before.refusing_writes < after.refusing_writes),
-        (Worsening::UnderReplicated, before.under_replicated < after.under_replicated),
+        (
+            Worsening::RefusingWrites,
+            before.refusing_writes < after.refusing_writes,
+        ),
+        (
+            Worsening::UnderReplicated,
+            before.under_replicated < after.under_replicated,
+        ),
         (Worsening::BusierBroker, is_busier),
     ];
-    let worse = applies.into_iter().filter(|(_, applies)| *applies).map(|(worsening, _)| worsening).collect();
-    ChangeEffect { before: before.clone(), after, took, copied_bytes: copied_bytes(plan, readings), worse }
+    let worse = applies
+        .into_iter()
+        .filter(|(_, applies)| *applies)
+        .map(|(worsening, _)| worsening)
+        .collect();
+    ChangeEffect {
+        before: before.clone(),
+        after,
+        took,
+        copied_bytes: copied_bytes(plan, readings),
+        worse,
+    }
 }
 
-/// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders itself, and nothing is
-/// copied.
+/// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders
+/// itself, and nothing is copied.
 pub fn may_undo_itself(plan: &ChangePlan) -> bool {
     matches!(plan.request, ChangeRequest::Balance { .. })
-        && plan.steps.iter().all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
+        && plan
+            .steps
+            .iter()
+            .all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
 }
 
 /// Returns the size of the new replicas.
 fn copied_bytes(plan: &ChangePlan, readings: &Readings) -> Option<u64> {
-    let copies = moved_partitions(plan).flat_map(|change| change.added().map(|broker| (broker, change.partition)));
+    let copies = moved_partitions(plan)
+        .flat_map(|change| change.added().map(|broker| (broker, change.partition)));
     let copies: BTreeSet<(BrokerId, PartitionId)> = copies.collect();
-    let bytes = copies.iter().map(|(broker, partition)| readings.log_dirs.get(broker)?.replica_bytes(partition));
-    bytes.reduce(|sum, bytes| Some(sum?.saturating_add(bytes?))).flatten()
+    let bytes = copies
+        .iter()
+        .map(|(broker, partition)| readings.log_dirs.get(broker)?.replica_bytes(partition));
+    bytes
+        .reduce(|sum, bytes| Some(sum?.saturating_add(bytes?)))
+        .flatten()
 }

@@ -1,4 +1,5 @@
-//! Topics that may not be changed at will: those of Kafka itself, and those that another tool manages.
+//! Topics that may not be changed at will: those of Kafka itself, and those that another tool
+//! manages.
 
 use super::Planner;
 use tanist_model::change::{ChangeRefusal, ChangeRequest, TopicOwner};
@@ -25,31 +26,54 @@ impl Planner<'_> {
         nearest: ChangeRequest,
     ) -> Result<(), ChangeRefusal> {
         if found.internal && !is_intended {
-            return Err(ChangeRefusal::InternalTopic { topic: topic.clone(), nearest: Box::new(nearest) });
+            return Err(ChangeRefusal::InternalTopic {
+                topic: topic.clone(),
+                nearest: Box::new(nearest),
+            });
         }
         Ok(())
     }
 
     /// Refuses if another tool would undo the change.
-    pub(super) fn check_owner(&self, topic: &TopicName, fields: &[OwnedField<'_>]) -> Result<(), ChangeRefusal> {
-        let Some(tool) = self.policy.change.owner(topic.text()) else { return Ok(()) };
+    pub(super) fn check_owner(
+        &self,
+        topic: &TopicName,
+        fields: &[OwnedField<'_>],
+    ) -> Result<(), ChangeRefusal> {
+        let Some(tool) = self.policy.change.owner(topic.text()) else {
+            return Ok(());
+        };
         let patch = match tool {
             TopicOwner::Strimzi => strimzi(topic, fields),
             TopicOwner::Terraform => terraform(topic, fields),
         };
-        Err(ChangeRefusal::OwnedByTool { topic: topic.clone(), tool, patch })
+        Err(ChangeRefusal::OwnedByTool {
+            topic: topic.clone(),
+            tool,
+            patch,
+        })
     }
 }
 
 fn strimzi(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
-    let mut patch = format!("kind: KafkaTopic\nmetadata:\n  name: {}\nspec:\n", topic.text());
+    let mut patch = format!(
+        "kind: KafkaTopic\nmetadata:\n  name: {}\nspec:\n",
+        topic.text()
+    );
     let mut config = String::new();
     for field in fields {
         match field {
             OwnedField::Partitions(count) => patch.push_str(&format!("  partitions: {count}\n")),
-            OwnedField::ReplicationFactor(count) => patch.push_str(&format!("  replicas: {count}\n")),
-            OwnedField::Setting { name, value: Some(value) } => config.push_str(&format!("    {name}: {value}\n")),
-            OwnedField::Setting { name, value: None } => config.push_str(&format!("    # remove {name}\n")),
+            OwnedField::ReplicationFactor(count) => {
+                patch.push_str(&format!("  replicas: {count}\n"))
+            }
+            OwnedField::Setting {
+                name,
+                value: Some(value),
+            } => config.push_str(&format!("    {name}: {value}\n")),
+            OwnedField::Setting { name, value: None } => {
+                config.push_str(&format!("    # remove {name}\n"))
+            }
         }
     }
     if !config.is_empty() {
@@ -59,15 +83,27 @@ fn strimzi(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
 }
 
 fn terraform(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
-    let (mut patch, mut config) = (format!("resource \"kafka_topic\" \"{}\" {{\n", topic.text()), String::new());
+    let (mut patch, mut config) = (
+        format!("resource \"kafka_topic\" \"{}\" {{\n", topic.text()),
+        String::new(),
+    );
     for field in fields {
         match field {
-            OwnedField::Partitions(count) => patch.push_str(&format!("  partitions         = {count}\n")),
-            OwnedField::ReplicationFactor(count) => patch.push_str(&format!("  replication_factor = {count}\n")),
-            OwnedField::Setting { name, value: Some(value) } => {
+            OwnedField::Partitions(count) => {
+                patch.push_str(&format!("  partitions         = {count}\n"))
+            }
+            OwnedField::ReplicationFactor(count) => {
+                patch.push_str(&format!("  replication_factor = {count}\n"))
+            }
+            OwnedField::Setting {
+                name,
+                value: Some(value),
+            } => {
                 config.push_str(&format!("    \"{name}\" = \"{value}\"\n"));
             }
-            OwnedField::Setting { name, value: None } => config.push_str(&format!("    # remove \"{name}\"\n")),
+            OwnedField::Setting { name, value: None } => {
+                config.push_str(&format!("    # remove \"{name}\"\n"))
+            }
         }
     }
     if !config.is_empty() {

@@ -30,44 +30,64 @@ enum CopyState {
 
 /// Returns what a running change does next. `steps_done` counts the steps that Kafka has accepted.
 ///
-/// The topology must be newer than Kafka's last answer. Otherwise a step is sent again, which changes nothing. If
-/// somebody has cancelled a reassignment, it begins again. Partitions that somebody else has moved stay where they are.
+/// The topology must be newer than Kafka's last answer. Otherwise a step is sent again, which
+/// changes nothing. If somebody has cancelled a reassignment, it begins again. Partitions that
+/// somebody else has moved stay where they are.
 pub fn next_step(
     plan: &ChangePlan,
     steps_done: usize,
     topology: &Topology,
     reassigning: &BTreeSet<PartitionId>,
 ) -> NextStep {
-    for (index, step) in plan.steps.iter().enumerate().skip(steps_done.saturating_sub(1)) {
+    for (index, step) in plan
+        .steps
+        .iter()
+        .enumerate()
+        .skip(steps_done.saturating_sub(1))
+    {
         let is_accepted = index < steps_done;
         let open = match step {
             ChangeStep::Reassign { partitions } => {
                 let with = |wanted: CopyState| {
-                    let has_progress = move |change: &&ReplicaChange| progress(change, topology, reassigning) == wanted;
+                    let has_progress = move |change: &&ReplicaChange| {
+                        progress(change, topology, reassigning) == wanted
+                    };
                     partitions.iter().filter(has_progress)
                 };
-                let open: Vec<ReplicaChange> =
-                    with(CopyState::Open).map(|change| from_current_replicas(change, topology)).collect();
+                let open: Vec<ReplicaChange> = with(CopyState::Open)
+                    .map(|change| from_current_replicas(change, topology))
+                    .collect();
                 let copying = u32::try_from(with(CopyState::Copying).count()).unwrap_or(u32::MAX);
                 if open.is_empty() && 0 < copying {
-                    return NextStep::Copying { partitions_left: copying };
+                    return NextStep::Copying {
+                        partitions_left: copying,
+                    };
                 }
                 (!open.is_empty()).then_some(ChangeStep::Reassign { partitions: open })
             }
             _ if is_accepted => None,
             ChangeStep::MoveLeaders { partitions } => {
-                let open: Vec<ReplicaChange> =
-                    partitions.iter().filter(|change| !has_leader(change, topology)).cloned().collect();
+                let open: Vec<ReplicaChange> = partitions
+                    .iter()
+                    .filter(|change| !has_leader(change, topology))
+                    .cloned()
+                    .collect();
                 (!open.is_empty()).then_some(ChangeStep::MoveLeaders { partitions: open })
             }
-            ChangeStep::AddPartitions { topic, existing, .. } => {
-                (u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing)).then(|| step.clone())
-            }
+            ChangeStep::AddPartitions {
+                topic, existing, ..
+            } => (u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing))
+                .then(|| step.clone()),
             ChangeStep::CreateTopic(topic) => {
-                let exists = topology.topics.values().any(|known| known.name == topic.name.text());
+                let exists = topology
+                    .topics
+                    .values()
+                    .any(|known| known.name == topic.name.text());
                 (!exists).then(|| step.clone())
             }
-            ChangeStep::CancelReassignments { .. } | ChangeStep::ChangeSettings { .. } => Some(step.clone()),
+            ChangeStep::CancelReassignments { .. } | ChangeStep::ChangeSettings { .. } => {
+                Some(step.clone())
+            }
             // This never needs Kafka.
             ChangeStep::ChangeTanist { .. } => None,
         };
@@ -78,14 +98,23 @@ pub fn next_step(
     NextStep::Done
 }
 
-fn progress(change: &ReplicaChange, topology: &Topology, reassigning: &BTreeSet<PartitionId>) -> CopyState {
+fn progress(
+    change: &ReplicaChange,
+    topology: &Topology,
+    reassigning: &BTreeSet<PartitionId>,
+) -> CopyState {
     // The topic may have been deleted.
-    let Some(partition) = topology.partitions.get(&change.partition) else { return CopyState::Done };
+    let Some(partition) = topology.partitions.get(&change.partition) else {
+        return CopyState::Done;
+    };
     let brokers = |replicas: &[BrokerId]| replicas.iter().copied().collect::<BTreeSet<_>>();
     let (current, wanted) = (brokers(&partition.replicas), brokers(&change.to));
     // Kafka lists old and new replicas until all new ones are in sync.
     let is_copying = change.copies_data() && wanted.is_subset(&current);
-    if current == wanted && change.added().all(|broker| partition.isr.contains(&broker)) && !partition.reassigning {
+    if current == wanted
+        && change.added().all(|broker| partition.isr.contains(&broker))
+        && !partition.reassigning
+    {
         CopyState::Done
     } else if is_copying || partition.reassigning || reassigning.contains(&change.partition) {
         CopyState::Copying
@@ -98,15 +127,29 @@ fn progress(change: &ReplicaChange, topology: &Topology, reassigning: &BTreeSet<
 
 /// A failover may have changed the order of the replicas meanwhile.
 fn from_current_replicas(change: &ReplicaChange, topology: &Topology) -> ReplicaChange {
-    let current = topology.partitions.get(&change.partition).map(|partition| partition.replicas.clone());
-    ReplicaChange { from: current.unwrap_or_else(|| change.from.clone()), ..change.clone() }
+    let current = topology
+        .partitions
+        .get(&change.partition)
+        .map(|partition| partition.replicas.clone());
+    ReplicaChange {
+        from: current.unwrap_or_else(|| change.from.clone()),
+        ..change.clone()
+    }
 }
 
 fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
     let partition = topology.partitions.get(&change.partition);
-    let Some(partition) = partition else { return true };
-    // Somebody else may have moved the partition, or its new leader may have failed. The change does not wait for that.
+    let Some(partition) = partition else {
+        return true;
+    };
+    // Somebody else may have moved the partition, or its new leader may have failed. The change
+    // does not wait for that.
     let is_same = has_same_brokers(&partition.replicas, &change.to);
-    let can_lead = change.to.first().is_some_and(|broker| partition.isr.contains(broker));
-    !is_same || !can_lead || partition.replicas == change.to && partition.leader == change.to.first().copied()
+    let can_lead = change
+        .to
+        .first()
+        .is_some_and(|broker| partition.isr.contains(broker));
+    !is_same
+        || !can_lead
+        || partition.replicas == change.to && partition.leader == change.to.first().copied()
 }

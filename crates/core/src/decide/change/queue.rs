@@ -1,4 +1,5 @@
-//! The cluster as it will be when the running changes have ended. New changes are planned for that cluster.
+//! The cluster as it will be when the running changes have ended. New changes are planned for that
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,16 +11,26 @@ use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeStep, Repl
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::topology::{Topology, has_same_brokers};
 
-/// Returns the new replicas of all partitions that these plans still move. The plans run one after the other.
+/// Returns the new replicas of all partitions that these plans still move. The plans run one after
+/// the other.
 pub fn expected_replicas<'a>(
     plans: impl IntoIterator<Item = &'a Arc<ChangePlan>>,
     topology: &Topology,
 ) -> BTreeMap<PartitionId, &'a [BrokerId]> {
     let mut expected: BTreeMap<PartitionId, &[BrokerId]> = BTreeMap::new();
     for change in plans.into_iter().flat_map(|plan| plan.replica_changes()) {
-        let Some(partition) = topology.partitions.get(&change.partition) else { continue };
-        let is_copying = partition.reassigning && change.to.iter().all(|broker| partition.replicas.contains(broker));
-        let current = expected.get(&change.partition).copied().unwrap_or(&partition.replicas);
+        let Some(partition) = topology.partitions.get(&change.partition) else {
+            continue;
+        };
+        let is_copying = partition.reassigning
+            && change
+                .to
+                .iter()
+                .all(|broker| partition.replicas.contains(broker));
+        let current = expected
+            .get(&change.partition)
+            .copied()
+            .unwrap_or(&partition.replicas);
         if is_copying || has_same_brokers(current, &change.from) {
             expected.insert(change.partition, &change.to);
         }
@@ -29,7 +40,9 @@ pub fn expected_replicas<'a>(
 
 /// Returns what the brokers will report when these plans are carried out.
 pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Readings {
-    let Some(known) = &mut readings.topology else { return readings };
+    let Some(known) = &mut readings.topology else {
+        return readings;
+    };
     let expected = expected_replicas(plans, &known.topology);
     if expected.is_empty() {
         return readings;
@@ -37,16 +50,28 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
     let mut sizes: BTreeMap<BrokerId, Vec<(PartitionId, Option<u64>)>> = BTreeMap::new();
     let topology = Arc::make_mut(&mut known.topology);
     for (id, replicas) in expected {
-        let Some(partition) = topology.partitions.get_mut(&id) else { continue };
+        let Some(partition) = topology.partitions.get_mut(&id) else {
+            continue;
+        };
         let size = |broker: &BrokerId| readings.log_dirs.get(broker)?.replica_bytes(&id);
         let bytes = partition.replicas.iter().filter_map(size).max();
-        for left in partition.replicas.iter().filter(|broker| !replicas.contains(broker)) {
+        for left in partition
+            .replicas
+            .iter()
+            .filter(|broker| !replicas.contains(broker))
+        {
             sizes.entry(*left).or_default().push((id, None));
         }
         for broker in replicas {
-            sizes.entry(*broker).or_default().extend(bytes.map(|bytes| (id, Some(bytes))));
+            sizes
+                .entry(*broker)
+                .or_default()
+                .extend(bytes.map(|bytes| (id, Some(bytes))));
         }
-        partition.leader = partition.leader.filter(|leader| replicas.contains(leader)).or(replicas.first().copied());
+        partition.leader = partition
+            .leader
+            .filter(|leader| replicas.contains(leader))
+            .or(replicas.first().copied());
         (partition.replicas, partition.reassigning) = (replicas.to_vec(), false);
         partition.isr = replicas.iter().copied().collect();
         if let Some((_, reassigning)) = &mut readings.reassigning {
@@ -73,9 +98,14 @@ pub fn out_of_date(
     };
     // A change that somebody has paused has moved some partitions already.
     let is_expected = |change: &ReplicaChange| {
-        cluster.topology.partitions.get(&change.partition).is_none_or(|partition| {
-            has_same_brokers(&partition.replicas, &change.from) || has_same_brokers(&partition.replicas, &change.to)
-        })
+        cluster
+            .topology
+            .partitions
+            .get(&change.partition)
+            .is_none_or(|partition| {
+                has_same_brokers(&partition.replicas, &change.from)
+                    || has_same_brokers(&partition.replicas, &change.to)
+            })
     };
     let batches = plan.steps.iter().filter_map(|step| match step {
         ChangeStep::Reassign { partitions } => Some(partitions),

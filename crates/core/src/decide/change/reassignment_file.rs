@@ -13,7 +13,8 @@ use tanist_model::topology::Topology;
 /// Lets Kafka choose the log directory.
 const ANY_DIRECTORY: &str = "any";
 
-/// `kafka-reassign-partitions --generate` prints the present replicas, this line, and the proposed ones.
+/// `kafka-reassign-partitions --generate` prints the present replicas, this line, and the proposed
+/// ones.
 const PROPOSAL_TITLE: &str = "Proposed partition reassignment configuration";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,8 +42,9 @@ pub enum ReassignmentFileError {
     #[error("this is not the JSON of kafka-reassign-partitions: {0}")]
     Json(#[from] serde_json::Error),
     #[error(
-        "this file lists topics, but no replicas: save the output of `kafka-reassign-partitions.sh \
-         --bootstrap-server KAFKA:9092 --generate --topics-to-move-json-file FILE --broker-list BROKERS`"
+        "this file lists topics, but no replicas: save the output of \
+         `kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --generate \
+         --topics-to-move-json-file FILE --broker-list BROKERS`"
     )]
     OnlyTopics,
     #[error("version {0} of the file format is unknown: Tanist reads version 1")]
@@ -51,7 +53,10 @@ pub enum ReassignmentFileError {
     Topic(#[from] IdError),
     #[error("{topic}-{partition} is listed twice: remove one of the entries")]
     Twice { topic: String, partition: i32 },
-    #[error("{topic}-{partition} names a log directory, which Tanist cannot choose: write \"any\" or remove log_dirs")]
+    #[error(
+        "{topic}-{partition} names a log directory, which Tanist cannot choose: write \"any\" or \
+         remove log_dirs"
+    )]
     LogDirectory { topic: String, partition: i32 },
 }
 
@@ -59,7 +64,9 @@ pub enum ReassignmentFileError {
 pub fn read_reassignment(
     text: &str,
 ) -> Result<BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>, ReassignmentFileError> {
-    let text = text.split_once(PROPOSAL_TITLE).map_or(text, |(_present, proposed)| proposed);
+    let text = text
+        .split_once(PROPOSAL_TITLE)
+        .map_or(text, |(_present, proposed)| proposed);
     let value: serde_json::Value = serde_json::from_str(text)?;
     if value.get("topics").is_some() && value.get("partitions").is_none() {
         return Err(ReassignmentFileError::OnlyTopics);
@@ -69,11 +76,22 @@ pub fn read_reassignment(
         return Err(ReassignmentFileError::Version(file.version));
     }
     let mut topics: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> = BTreeMap::new();
-    for Entry { topic, partition, replicas, log_dirs } in file.partitions {
+    for Entry {
+        topic,
+        partition,
+        replicas,
+        log_dirs,
+    } in file.partitions
+    {
         if log_dirs.iter().any(|dir| dir != ANY_DIRECTORY) {
             return Err(ReassignmentFileError::LogDirectory { topic, partition });
         }
-        if topics.entry(topic.parse()?).or_default().insert(partition, replicas).is_some() {
+        if topics
+            .entry(topic.parse()?)
+            .or_default()
+            .insert(partition, replicas)
+            .is_some()
+        {
             return Err(ReassignmentFileError::Twice { topic, partition });
         }
     }
@@ -82,12 +100,22 @@ pub fn read_reassignment(
 
 /// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
 pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
-    let replicas: BTreeMap<_, _> = moved_partitions(plan).map(|change| (change.partition, &change.to)).collect();
+    let replicas: BTreeMap<_, _> = moved_partitions(plan)
+        .map(|change| (change.partition, &change.to))
+        .collect();
     let entry = |(id, replicas): (PartitionId, &Vec<BrokerId>)| {
         let topic = names.topics.get(&id.topic)?.name.clone();
-        Some(Entry { topic, partition: id.number, replicas: replicas.clone(), log_dirs: Vec::new() })
+        Some(Entry {
+            topic,
+            partition: id.number,
+            replicas: replicas.clone(),
+            log_dirs: Vec::new(),
+        })
     };
-    let file = File { version: 1, partitions: replicas.into_iter().filter_map(entry).collect() };
+    let file = File {
+        version: 1,
+        partitions: replicas.into_iter().filter_map(entry).collect(),
+    };
     // Numbers and strings can always be serialized.
     serde_json::to_string(&file).unwrap_or_default()
 }
@@ -103,11 +131,21 @@ mod tests {
                 r#"{{"version":1,"partitions":[{{"topic":"a","partition":0,"replicas":[{broker}],"log_dirs":["any"]}}]}}"#
             )
         };
-        let output = format!("Current partition replica assignment\n{}\n\n{PROPOSAL_TITLE}\n{}\n", entry(1), entry(2));
+        let output = format!(
+            "Current partition replica assignment\n{}\n\n{PROPOSAL_TITLE}\n{}\n",
+            entry(1),
+            entry(2)
+        );
         let read = read_reassignment(&output).unwrap();
-        assert_eq!(read.values().flat_map(BTreeMap::values).collect::<Vec<_>>(), [&[BrokerId(2)]]);
+        assert_eq!(
+            read.values().flat_map(BTreeMap::values).collect::<Vec<_>>(),
+            [&[BrokerId(2)]]
+        );
 
         let topics = read_reassignment(r#"{"topics":[{"topic":"a"}],"version":1}"#);
-        assert!(matches!(topics, Err(ReassignmentFileError::OnlyTopics)), "{topics:?}");
+        assert!(
+            matches!(topics, Err(ReassignmentFileError::OnlyTopics)),
+            "{topics:?}"
+        );
     }
 }

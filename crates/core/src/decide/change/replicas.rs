@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ownership::OwnedField;
 use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count, min_isr};
 use crate::decide::balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas};
-use tanist_model::change::{BalanceGoal, ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, ReplicaChange};
+use tanist_model::change::{
+    BalanceGoal, ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, ReplicaChange,
+};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
 use tanist_model::topology::Partition;
@@ -18,39 +20,72 @@ impl Planner<'_> {
         factor: u16,
         internal: bool,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let request = |count| ChangeRequest::Replicas { topic: topic.clone(), count, internal };
+        let request = |count| ChangeRequest::Replicas {
+            topic: topic.clone(),
+            count,
+            internal,
+        };
         let (id, found) = self.cluster.topic(topic)?;
-        let intended = ChangeRequest::Replicas { topic: topic.clone(), count: factor, internal: true };
+        let intended = ChangeRequest::Replicas {
+            topic: topic.clone(),
+            count: factor,
+            internal: true,
+        };
         Self::check_internal(topic, found, internal, intended)?;
         let min_isr = min_isr(found);
         let wanted = usize::from(factor);
-        let partitions: Vec<(PartitionId, &Partition)> =
-            self.cluster.partitions_of(id).filter(|(_, partition)| partition.replicas.len() != wanted).collect();
+        let partitions: Vec<(PartitionId, &Partition)> = self
+            .cluster
+            .partitions_of(id)
+            .filter(|(_, partition)| partition.replicas.len() != wanted)
+            .collect();
         if partitions.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
         if factor < min_isr {
-            let differs = |(_, partition): &(_, &Partition)| partition.replicas.len() != usize::from(min_isr);
-            let nearest = partitions.iter().any(differs).then(|| Box::new(request(min_isr)));
-            return Err(ChangeRefusal::FactorTooLow { lowest: min_isr, nearest });
+            let differs =
+                |(_, partition): &(_, &Partition)| partition.replicas.len() != usize::from(min_isr);
+            let nearest = partitions
+                .iter()
+                .any(differs)
+                .then(|| Box::new(request(min_isr)));
+            return Err(ChangeRefusal::FactorTooLow {
+                lowest: min_isr,
+                nearest,
+            });
         }
         self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
-        let (growing, shrinking): (Vec<_>, Vec<_>) =
-            partitions.into_iter().partition(|(_, partition)| partition.replicas.len() < wanted);
+        let (growing, shrinking): (Vec<_>, Vec<_>) = partitions
+            .into_iter()
+            .partition(|(_, partition)| partition.replicas.len() < wanted);
         let growing: BTreeSet<PartitionId> = growing.into_iter().map(|(id, _)| id).collect();
         let mut changes: Vec<ReplicaChange> = Vec::new();
         if !growing.is_empty() {
-            let placement = Placement::ReplicationFactor { partitions: growing, replication_factor: wanted };
-            let current =
-                self.cluster.partitions_of(id).map(|(_, partition)| partition.replicas.len()).max().unwrap_or(0);
-            let has_more = |available: &u16| min_isr <= *available && current < usize::from(*available);
-            let placed = self
-                .place(&placement)
-                .map_err(|why| self.no_place(why, |_, available| Some(available).filter(has_more).map(request)))?;
+            let placement = Placement::ReplicationFactor {
+                partitions: growing,
+                replication_factor: wanted,
+            };
+            let current = self
+                .cluster
+                .partitions_of(id)
+                .map(|(_, partition)| partition.replicas.len())
+                .max()
+                .unwrap_or(0);
+            let has_more =
+                |available: &u16| min_isr <= *available && current < usize::from(*available);
+            let placed = self.place(&placement).map_err(|why| {
+                self.no_place(why, |_, available| {
+                    Some(available).filter(has_more).map(request)
+                })
+            })?;
             changes.extend(replica_changes(placed));
             changes.sort_by_key(|change| change.partition);
         }
-        changes.extend(shrinking.into_iter().map(|(id, partition)| self.without_followers(id, partition, wanted)));
+        changes.extend(
+            shrinking
+                .into_iter()
+                .map(|(id, partition)| self.without_followers(id, partition, wanted)),
+        );
         let mut plan = self.change_replicas(changes)?;
         if found.internal {
             plan.warnings.push(ChangeWarning::InternalTopic);
@@ -58,42 +93,89 @@ impl Planner<'_> {
         Ok(plan)
     }
 
-    /// Removes followers until the partition has `wanted` replicas: first those that are out of sync, then those that
-    /// share their rack, then those on brokers with many replicas.
-    fn without_followers(&self, id: PartitionId, partition: &Partition, wanted: usize) -> ReplicaChange {
-        let loads = self.cluster.readings.topology.as_ref().map(|known| &known.loads);
+    /// Removes followers until the partition has `wanted` replicas: first those that are out of
+    /// sync, then those that share their rack, then those on brokers with many replicas.
+    fn without_followers(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+        wanted: usize,
+    ) -> ReplicaChange {
+        let loads = self
+            .cluster
+            .readings
+            .topology
+            .as_ref()
+            .map(|known| &known.loads);
         let mut to = partition.replicas.clone();
         while wanted < to.len() {
             let rate = |broker: &BrokerId| {
-                let others = to.iter().copied().filter(|other| other != broker && partition.isr.contains(other));
-                let is_rack_covered = self.cluster.racks(others.clone()) == self.cluster.racks(others.chain([*broker]));
-                let replicas = loads.and_then(|loads| loads.get(broker)).map_or(0, |load| load.replicas);
-                (partition.isr.contains(broker), !is_rack_covered, Reverse((replicas, *broker)))
+                let others = to
+                    .iter()
+                    .copied()
+                    .filter(|other| other != broker && partition.isr.contains(other));
+                let is_rack_covered = self.cluster.racks(others.clone())
+                    == self.cluster.racks(others.chain([*broker]));
+                let replicas = loads
+                    .and_then(|loads| loads.get(broker))
+                    .map_or(0, |load| load.replicas);
+                (
+                    partition.isr.contains(broker),
+                    !is_rack_covered,
+                    Reverse((replicas, *broker)),
+                )
             };
-            let followers = to.iter().copied().filter(|broker| Some(*broker) != partition.leader);
-            let Some(removed) = followers.min_by_key(rate) else { break };
+            let followers = to
+                .iter()
+                .copied()
+                .filter(|broker| Some(*broker) != partition.leader);
+            let Some(removed) = followers.min_by_key(rate) else {
+                break;
+            };
             to.retain(|broker| *broker != removed);
         }
-        ReplicaChange { partition: id, from: partition.replicas.clone(), to }
+        ReplicaChange {
+            partition: id,
+            from: partition.replicas.clone(),
+            to,
+        }
     }
 
     pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
         let placement = Placement::Drain { broker };
-        let placed = self
-            .place(&placement)
-            .map_err(|why| self.no_place(why, |topic, available| self.fewer_replicas(topic, available)))?;
+        let placed = self.place(&placement).map_err(|why| {
+            self.no_place(why, |topic, available| {
+                self.fewer_replicas(topic, available)
+            })
+        })?;
         self.change_replicas(replica_changes(placed))
     }
 
     /// Returns the request with which a drain leaves enough brokers for a topic.
     fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
-        let found = self.cluster.topology.topics.get(&topic).filter(|found| min_isr(found) <= count)?;
-        Some(ChangeRequest::Replicas { topic: found.name.parse().ok()?, count, internal: found.internal })
+        let found = self
+            .cluster
+            .topology
+            .topics
+            .get(&topic)
+            .filter(|found| min_isr(found) <= count)?;
+        Some(ChangeRequest::Replicas {
+            topic: found.name.parse().ok()?,
+            count,
+            internal: found.internal,
+        })
     }
 
-    pub(super) fn balance(&self, what: BalanceGoal, bytes_max: Option<u64>) -> Result<ChangePlan, ChangeRefusal> {
-        let (input, limits) = (self.cluster.balance_input(self.policy), Cluster::limits(bytes_max.unwrap_or(u64::MAX)));
+    pub(super) fn balance(
+        &self,
+        what: BalanceGoal,
+        bytes_max: Option<u64>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let (input, limits) = (
+            self.cluster.balance_input(self.policy),
+            Cluster::limits(bytes_max.unwrap_or(u64::MAX)),
+        );
         let balance = match what {
             BalanceGoal::Leaders => balance_leaders(&input, &limits),
             BalanceGoal::Replicas => balance_replicas(&input, &limits),
@@ -111,13 +193,21 @@ impl Planner<'_> {
         }
         balance.moves.truncate(MOVED_PARTITIONS_MAX);
         let left_out = found - balance.moves.len();
-        let hot: BTreeSet<PartitionId> = balance.oversized.iter().map(|found| found.partition).collect();
+        let hot: BTreeSet<PartitionId> = balance
+            .oversized
+            .iter()
+            .map(|found| found.partition)
+            .collect();
         let mut plan = self.change_replicas(replica_changes(balance))?;
         if !hot.is_empty() {
-            plan.warnings.push(ChangeWarning::HotPartitions { partitions: hot.into_iter().collect() });
+            plan.warnings.push(ChangeWarning::HotPartitions {
+                partitions: hot.into_iter().collect(),
+            });
         }
         if 0 < left_out {
-            plan.warnings.push(ChangeWarning::MoreMoves { partitions: count(left_out) });
+            plan.warnings.push(ChangeWarning::MoreMoves {
+                partitions: count(left_out),
+            });
         }
         Ok(plan)
     }
@@ -138,19 +228,36 @@ impl Planner<'_> {
                 warnings.insert(ChangeWarning::InternalTopic);
             }
             for (number, to) in partitions {
-                let partition = PartitionId { topic: id, number: *number };
+                let partition = PartitionId {
+                    topic: id,
+                    number: *number,
+                };
                 let Some(current) = self.cluster.topology.partitions.get(&partition) else {
-                    return Err(ChangeRefusal::UnknownPartition { topic: topic.clone(), number: *number });
+                    return Err(ChangeRefusal::UnknownPartition {
+                        topic: topic.clone(),
+                        number: *number,
+                    });
                 };
                 let distinct: BTreeSet<BrokerId> = to.iter().copied().collect();
                 if to.is_empty() || distinct.len() < to.len() {
-                    return Err(ChangeRefusal::InvalidReplicas { topic: topic.clone(), number: *number });
+                    return Err(ChangeRefusal::InvalidReplicas {
+                        topic: topic.clone(),
+                        number: *number,
+                    });
                 }
-                to.iter().try_for_each(|broker| self.cluster.check_broker(*broker))?;
+                to.iter()
+                    .try_for_each(|broker| self.cluster.check_broker(*broker))?;
                 if to.len() != current.replicas.len() {
-                    self.check_owner(topic, &[OwnedField::ReplicationFactor(super::factor(to.len()))])?;
+                    self.check_owner(
+                        topic,
+                        &[OwnedField::ReplicationFactor(super::factor(to.len()))],
+                    )?;
                 }
-                changes.push(ReplicaChange { partition, from: current.replicas.clone(), to: to.clone() });
+                changes.push(ReplicaChange {
+                    partition,
+                    from: current.replicas.clone(),
+                    to: to.clone(),
+                });
             }
         }
         let mut plan = self.change_replicas(changes)?;
@@ -160,9 +267,16 @@ impl Planner<'_> {
 }
 
 fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {
-    balance.moves.into_iter().map(|moved| replica_change(&moved))
+    balance
+        .moves
+        .into_iter()
+        .map(|moved| replica_change(&moved))
 }
 
 fn replica_change(moved: &ReplicaMove) -> ReplicaChange {
-    ReplicaChange { partition: moved.partition, from: moved.old.clone(), to: moved.new.clone() }
+    ReplicaChange {
+        partition: moved.partition,
+        from: moved.old.clone(),
+        to: moved.new.clone(),
+    }
 }

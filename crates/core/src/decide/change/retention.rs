@@ -21,30 +21,50 @@ impl Planner<'_> {
         topic: TopicId,
         name: &str,
         to: Option<&str>,
-    ) -> Option<(RetentionForecast, Option<DiskForecast>, Option<ChangeWarning>)> {
+    ) -> Option<(
+        RetentionForecast,
+        Option<DiskForecast>,
+        Option<ChangeWarning>,
+    )> {
         let readings = self.cluster.readings;
         let mut settings = readings.topic_settings.get(&topic)?.clone();
         let now = Retention::of(&settings);
-        settings.insert(name.to_owned(), to.map(str::to_owned).or_else(|| self.default_value(name))?);
+        settings.insert(
+            name.to_owned(),
+            to.map(str::to_owned).or_else(|| self.default_value(name))?,
+        );
         let then = Retention::of(&settings);
         let is_longer = match name {
-            RETENTION_MS => now.time.is_some_and(|now| then.time.is_none_or(|then| now < then)),
-            RETENTION_BYTES => {
-                now.partition_bytes.is_some_and(|now| then.partition_bytes.is_none_or(|then| now < then))
-            }
+            RETENTION_MS => now
+                .time
+                .is_some_and(|now| then.time.is_none_or(|then| now < then)),
+            RETENTION_BYTES => now
+                .partition_bytes
+                .is_some_and(|now| then.partition_bytes.is_none_or(|then| now < then)),
             _ => false,
         };
         if !is_longer {
             let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
-            let segment_bytes = self.effective_value(topic, "segment.bytes").and_then(|bytes| bytes.parse().ok());
+            let segment_bytes = self
+                .effective_value(topic, "segment.bytes")
+                .and_then(|bytes| bytes.parse().ok());
             let segment_bytes = segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES);
-            return is_shorter.then(|| (self.topic_shrinkage(topic, now, then, segment_bytes), None, None));
+            return is_shorter.then(|| {
+                (
+                    self.topic_shrinkage(topic, now, then, segment_bytes),
+                    None,
+                    None,
+                )
+            });
         }
         let with = |retention: Retention| {
-            disk_outlooks(readings, Traffic::PRESENT, move |other, own| if *other == topic { retention } else { own })
+            disk_outlooks(readings, Traffic::PRESENT, move |other, own| {
+                if *other == topic { retention } else { own }
+            })
         };
         let outlooks = with(then);
-        let worst = |outlook: &&DiskOutlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker);
+        let worst =
+            |outlook: &&DiskOutlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker);
         let fullest = outlooks.iter().max_by_key(worst);
         let disk = fullest.and_then(|outlook| {
             Some(DiskForecast {
@@ -54,16 +74,29 @@ impl Planner<'_> {
             })
         });
         let fits = |time: Duration| {
-            let outlooks = with(Retention { time: Some(time), ..then });
-            outlooks.iter().all(|disk| disk.percent_then.is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX)))
+            let outlooks = with(Retention {
+                time: Some(time),
+                ..then
+            });
+            outlooks.iter().all(|disk| {
+                disk.percent_then
+                    .is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX))
+            })
         };
-        let filled = outlooks.iter().filter_map(|outlook| Some((outlook.full_after?, outlook.broker))).min();
+        let filled = outlooks
+            .iter()
+            .filter_map(|outlook| Some((outlook.full_after?, outlook.broker)))
+            .min();
         let warning = filled.map(|(within, broker)| ChangeWarning::DiskFills {
             broker,
             within_s: within.as_secs(),
-            fits_ms: now.time.filter(|_| name == RETENTION_MS).and_then(|now| longest(now, then.time, fits)),
+            fits_ms: now
+                .time
+                .filter(|_| name == RETENTION_MS)
+                .and_then(|now| longest(now, then.time, fits)),
         });
-        let final_bytes = |bytes: u64, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes));
+        let final_bytes =
+            |bytes: u64, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes));
         Some((self.add_up_replicas(topic, now, final_bytes), disk, warning))
     }
 
@@ -77,21 +110,31 @@ impl Planner<'_> {
         // The share of the old retention time that is left.
         let share_of = |bytes: u64| {
             let old_ms = now.time.map_or(u128::MAX, |time| time.as_millis().max(1));
-            then.time.map(|time| u64::try_from(u128::from(bytes) * time.as_millis() / old_ms).unwrap_or(u64::MAX))
+            then.time.map(|time| {
+                u64::try_from(u128::from(bytes) * time.as_millis() / old_ms).unwrap_or(u64::MAX)
+            })
         };
         let least = self.add_up_replicas(topic, now, |bytes, _| {
-            [Some(bytes), share_of(bytes), then.partition_bytes].into_iter().flatten().min()
+            [Some(bytes), share_of(bytes), then.partition_bytes]
+                .into_iter()
+                .flatten()
+                .min()
         });
         let likely = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
-            let by_time = then.time.map(|time| bytes_per_s.saturating_mul(time.as_secs())).max(share_of(bytes));
+            let by_time = then
+                .time
+                .map(|time| bytes_per_s.saturating_mul(time.as_secs()))
+                .max(share_of(bytes));
             // Kafka deletes a segment only if the rest still reaches the limit.
-            let by_size = then
-                .partition_bytes
-                .map(|limit| limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1)));
+            let by_size = then.partition_bytes.map(|limit| {
+                limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1))
+            });
             [Some(bytes), by_time, by_size].into_iter().flatten().min()
         });
         RetentionForecast {
-            deleted_bytes_max: least.bytes_then.map(|then| least.bytes_now.saturating_sub(then)),
+            deleted_bytes_max: least
+                .bytes_then
+                .map(|then| least.bytes_now.saturating_sub(then)),
             ..likely
         }
     }
@@ -103,11 +146,23 @@ impl Planner<'_> {
         now: Retention,
         final_bytes: impl Fn(u64, u64) -> Option<u64>,
     ) -> RetentionForecast {
-        let mut forecast =
-            RetentionForecast { bytes_now: 0, bytes_then: Some(0), bytes_per_s: 0, deleted_bytes_max: None };
+        let mut forecast = RetentionForecast {
+            bytes_now: 0,
+            bytes_then: Some(0),
+            bytes_per_s: 0,
+            deleted_bytes_max: None,
+        };
         for dirs in self.cluster.readings.log_dirs.values() {
-            for (id, bytes) in dirs.replica_sizes().iter().filter(|(id, _)| id.topic == topic) {
-                let bytes_per_s = self.cluster.readings.daily_traffic.arriving_bytes_per_s(id, *bytes, now.time);
+            for (id, bytes) in dirs
+                .replica_sizes()
+                .iter()
+                .filter(|(id, _)| id.topic == topic)
+            {
+                let bytes_per_s = self
+                    .cluster
+                    .readings
+                    .daily_traffic
+                    .arriving_bytes_per_s(id, *bytes, now.time);
                 forecast.bytes_now = forecast.bytes_now.saturating_add(*bytes);
                 forecast.bytes_per_s = forecast.bytes_per_s.saturating_add(bytes_per_s);
                 let then = forecast.bytes_then.zip(final_bytes(*bytes, bytes_per_s));
@@ -119,7 +174,11 @@ impl Planner<'_> {
 }
 
 /// Returns the longest time in whole hours that fits, between two others.
-fn longest(shorter: Duration, longer: Option<Duration>, fits: impl Fn(Duration) -> bool) -> Option<u64> {
+fn longest(
+    shorter: Duration,
+    longer: Option<Duration>,
+    fits: impl Fn(Duration) -> bool,
+) -> Option<u64> {
     let hours = |time: Duration| time.as_secs() / 3600;
     let (mut low, mut high) = (hours(shorter), longer.map_or(24 * 365, hours));
     while low + 1 < high {

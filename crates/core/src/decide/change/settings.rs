@@ -6,7 +6,8 @@ use super::ownership::OwnedField;
 use super::{Planner, factor};
 use tanist_model::broker_setting::{BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting};
 use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, SettingChange, SettingOwner,
+    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, SettingChange,
+    SettingOwner,
 };
 use tanist_model::ids::{BrokerId, TopicId};
 use tanist_model::operator::TopicName;
@@ -14,7 +15,8 @@ use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
 use tanist_model::similar::similar;
 use tanist_model::topic_setting::{
-    Harm, KafkaSetting, MAX_MESSAGE_BYTES, MIN_ISR, SEGMENT_BYTES, TOPIC_SETTINGS, UNCLEAN_ELECTIONS, topic_setting,
+    Harm, KafkaSetting, MAX_MESSAGE_BYTES, MIN_ISR, SEGMENT_BYTES, TOPIC_SETTINGS,
+    UNCLEAN_ELECTIONS, topic_setting,
 };
 use tanist_model::topology::{Partition, Topic};
 
@@ -30,10 +32,15 @@ impl Planner<'_> {
     ) -> Result<ChangePlan, ChangeRefusal> {
         let (id, found) = self.cluster.topic(topic)?;
         let Some(setting) = topic_setting(name) else {
-            return Err(unknown_setting(name, TOPIC_SETTINGS.iter().map(|setting| setting.name)));
+            return Err(unknown_setting(
+                name,
+                TOPIC_SETTINGS.iter().map(|setting| setting.name),
+            ));
         };
         let invalid = |allowed| invalid_value(name, value.unwrap_or_default(), allowed);
-        let to = value.map(|value| setting.parse(value).map_err(invalid)).transpose()?;
+        let to = value
+            .map(|value| setting.parse(value).map_err(invalid))
+            .transpose()?;
         let intended = ChangeRequest::Setting {
             topic: topic.clone(),
             name: name.to_owned(),
@@ -46,14 +53,23 @@ impl Planner<'_> {
         if is_same || own.as_ref() == Some(&to) {
             return Err(ChangeRefusal::NothingToChange);
         }
-        self.check_owner(topic, &[OwnedField::Setting { name, value: to.as_deref() }])?;
+        self.check_owner(
+            topic,
+            &[OwnedField::Setting {
+                name,
+                value: to.as_deref(),
+            }],
+        )?;
         if name == MIN_ISR {
             // After a reset, the default of the brokers counts, and that can be higher.
             let after = to.clone().or_else(|| self.default_value(name));
             let checked = self.check_min_isr(SettingOwner::Topic(id), after.as_deref());
-            checked.map_err(|allowed| invalid_value(name, after.as_deref().unwrap_or_default(), allowed))?;
+            checked.map_err(|allowed| {
+                invalid_value(name, after.as_deref().unwrap_or_default(), allowed)
+            })?;
         }
-        self.check_segment_size(id, name, to.as_deref()).map_err(invalid)?;
+        self.check_segment_size(id, name, to.as_deref())
+            .map_err(invalid)?;
         let mut warnings = Vec::new();
         if found.internal {
             warnings.push(ChangeWarning::InternalTopic);
@@ -62,7 +78,12 @@ impl Planner<'_> {
             warnings.push(ChangeWarning::OldValueUnknown);
         }
         let (owner, from) = (SettingOwner::Topic(id), own.flatten());
-        let change = SettingChange { owner, name: name.to_owned(), from, to };
+        let change = SettingChange {
+            owner,
+            name: name.to_owned(),
+            from,
+            to,
+        };
         let forecast = self.retention_forecast(id, name, change.to.as_deref());
         let mut plan = self.change_settings(vec![change], warnings);
         if let Some((retention, disk, warning)) = forecast {
@@ -80,68 +101,127 @@ impl Planner<'_> {
         value: Option<&str>,
     ) -> Result<ChangePlan, ChangeRefusal> {
         let Some(found) = broker_setting(name) else {
-            return Err(unknown_setting(name, BROKER_SETTINGS.iter().map(|known| known.setting.name)));
+            return Err(unknown_setting(
+                name,
+                BROKER_SETTINGS.iter().map(|known| known.setting.name),
+            ));
         };
         if let Some(broker) = broker {
             self.cluster.check_broker(broker)?;
             if found.scope == SettingScope::Cluster {
                 let (name, value) = (name.to_owned(), value.map(str::to_owned));
-                let nearest = ChangeRequest::BrokerSetting { broker: None, name: name.clone(), value };
-                return Err(ChangeRefusal::OnlyForAllBrokers { name, nearest: Box::new(nearest) });
+                let nearest = ChangeRequest::BrokerSetting {
+                    broker: None,
+                    name: name.clone(),
+                    value,
+                };
+                return Err(ChangeRefusal::OnlyForAllBrokers {
+                    name,
+                    nearest: Box::new(nearest),
+                });
             }
         }
         let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
-        let to = value.map(|value| found.setting.parse(value).map_err(invalid)).transpose()?;
-        self.check_amount(found, broker, to.as_deref()).map_err(invalid)?;
+        let to = value
+            .map(|value| found.setting.parse(value).map_err(invalid))
+            .transpose()?;
+        self.check_amount(found, broker, to.as_deref())
+            .map_err(invalid)?;
         let owner = broker.map_or(SettingOwner::AllBrokers, SettingOwner::Broker);
         let own = self.own_value(owner, name);
-        let change = |owner, from, to| SettingChange { owner, name: name.to_owned(), from, to };
+        let change = |owner, from, to| SettingChange {
+            owner,
+            name: name.to_owned(),
+            from,
+            to,
+        };
         let mut changes = vec![change(owner, own.clone().flatten(), to.clone())];
         if broker.is_none() {
             // A broker's own value would hide the new one.
-            let brokers = self.cluster.topology.brokers.keys().map(|id| SettingOwner::Broker(*id));
-            let own_values = brokers.filter_map(|owner| Some((owner, self.own_value(owner, name)??)));
+            let brokers = self
+                .cluster
+                .topology
+                .brokers
+                .keys()
+                .map(|id| SettingOwner::Broker(*id));
+            let own_values =
+                brokers.filter_map(|owner| Some((owner, self.own_value(owner, name)??)));
             changes.extend(own_values.map(|(owner, value)| change(owner, Some(value), None)));
         }
         if own.as_ref() == Some(&to) && changes.len() == 1 {
             return Err(ChangeRefusal::NothingToChange);
         }
-        let warnings = if own.is_none() { vec![ChangeWarning::OldValueUnknown] } else { Vec::new() };
+        let warnings = if own.is_none() {
+            vec![ChangeWarning::OldValueUnknown]
+        } else {
+            Vec::new()
+        };
         Ok(self.change_settings(changes, warnings))
     }
 
     /// Checks what Kafka and the topics allow now. Errors: the values that are allowed.
-    fn check_amount(&self, found: &BrokerSetting, broker: Option<BrokerId>, to: Option<&str>) -> Result<(), String> {
-        let Some(new) = to.and_then(|value| value.parse::<usize>().ok()) else { return Ok(()) };
+    fn check_amount(
+        &self,
+        found: &BrokerSetting,
+        broker: Option<BrokerId>,
+        to: Option<&str>,
+    ) -> Result<(), String> {
+        let Some(new) = to.and_then(|value| value.parse::<usize>().ok()) else {
+            return Ok(());
+        };
         let name = found.setting.name;
         if found.scope == SettingScope::Threads {
             let known = self.cluster.readings.broker_settings.iter();
-            for (id, settings) in known.filter(|(id, _)| broker.is_none_or(|broker| broker == **id)) {
-                let Some(now) = settings.effective.get(name).and_then(|value| value.parse::<usize>().ok()) else {
+            for (id, settings) in known.filter(|(id, _)| broker.is_none_or(|broker| broker == **id))
+            {
+                let Some(now) = settings
+                    .effective
+                    .get(name)
+                    .and_then(|value| value.parse::<usize>().ok())
+                else {
                     continue;
                 };
                 let (min, max) = ((now / 2).max(1), now.saturating_mul(2));
                 if !(min..=max).contains(&new) {
                     return Err(format!(
-                        "{min} to {max}, because {id} has {now}, and Kafka at most halves or doubles it"
+                        "{min} to {max}, because {id} has {now}, and Kafka at most halves or \
+                         doubles it"
                     ));
                 }
             }
         }
         if name == "message.max.bytes" {
             let own = &self.cluster.readings.own_topic_settings;
-            let mut with_default = own.iter().filter(|(_, values)| !values.contains_key(MAX_MESSAGE_BYTES));
-            with_default.try_for_each(|(topic, _)| self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to))?;
+            let mut with_default = own
+                .iter()
+                .filter(|(_, values)| !values.contains_key(MAX_MESSAGE_BYTES));
+            with_default.try_for_each(|(topic, _)| {
+                self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to)
+            })?;
         }
-        if name == MIN_ISR { self.check_min_isr(SettingOwner::AllBrokers, to) } else { Ok(()) }
+        if name == MIN_ISR {
+            self.check_min_isr(SettingOwner::AllBrokers, to)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the plan for new values. The risk follows from what they do.
-    pub(super) fn change_settings(&self, settings: Vec<SettingChange>, mut warnings: Vec<ChangeWarning>) -> ChangePlan {
+    pub(super) fn change_settings(
+        &self,
+        settings: Vec<SettingChange>,
+        mut warnings: Vec<ChangeWarning>,
+    ) -> ChangePlan {
         let harm = |change: &SettingChange| {
-            let SettingOwner::Topic(topic) = change.owner else { return self.harm_on_brokers(change) };
-            let (from, default) = (self.effective_value(topic, &change.name), self.default_value(&change.name));
-            topic_setting(&change.name)?.harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
+            let SettingOwner::Topic(topic) = change.owner else {
+                return self.harm_on_brokers(change);
+            };
+            let (from, default) = (
+                self.effective_value(topic, &change.name),
+                self.default_value(&change.name),
+            );
+            topic_setting(&change.name)?
+                .harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
         };
         let mut risk = Risk::Reversible;
         for harm in settings.iter().filter_map(harm) {
@@ -156,71 +236,126 @@ impl Planner<'_> {
             risk = risk.max(harm_risk);
             warnings.push(warning);
         }
-        warnings.extend(settings.iter().filter_map(|change| self.no_copy_to_spare(change)));
-        warnings.extend(settings.iter().filter_map(|change| self.forgotten_copies(change)));
-        self.plan(risk, vec![ChangeStep::ChangeSettings { settings }], warnings)
+        warnings.extend(
+            settings
+                .iter()
+                .filter_map(|change| self.no_copy_to_spare(change)),
+        );
+        warnings.extend(
+            settings
+                .iter()
+                .filter_map(|change| self.forgotten_copies(change)),
+        );
+        self.plan(
+            risk,
+            vec![ChangeStep::ChangeSettings { settings }],
+            warnings,
+        )
     }
 
-    /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it accepts now. Errors: the values
-    /// that are allowed.
+    /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it
+    /// accepts now. Errors: the values that are allowed.
     fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
         let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
         let accepts = |(partition, topic): &(&Partition, Option<&Topic>)| {
-            partition.leader.is_some() && partition.min_isr(*topic).unwrap_or(1) <= partition.isr.len()
+            partition.leader.is_some()
+                && partition.min_isr(*topic).unwrap_or(1) <= partition.isr.len()
         };
-        let in_sync = self.partitions_of(owner).filter(accepts).map(|(partition, _)| partition.isr.len()).min();
+        let in_sync = self
+            .partitions_of(owner)
+            .filter(accepts)
+            .map(|(partition, _)| partition.isr.len())
+            .min();
         match in_sync {
-            Some(in_sync) if wanted.is_some_and(|wanted| in_sync < wanted) => {
-                Err(format!("at most {in_sync}, because a partition has only this many replicas in sync"))
-            }
+            Some(in_sync) if wanted.is_some_and(|wanted| in_sync < wanted) => Err(format!(
+                "at most {in_sync}, because a partition has only this many replicas in sync"
+            )),
             _ => Ok(()),
         }
     }
 
-    /// Refuses batches that fit into no segment, because Kafka would refuse them although `max.message.bytes` allows them.
-    /// Errors: the values that are allowed.
-    fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
+    /// Refuses batches that fit into no segment, because Kafka would refuse them although
+    /// `max.message.bytes` allows them. Errors: the values that are allowed.
+    fn check_segment_size(
+        &self,
+        topic: TopicId,
+        name: &str,
+        to: Option<&str>,
+    ) -> Result<(), String> {
         let size = |other: &str| {
-            let value = if other == name { to.map(str::to_owned) } else { self.effective_value(topic, other) };
-            value.or_else(|| self.default_value(other))?.parse::<u64>().ok()
+            let value = if other == name {
+                to.map(str::to_owned)
+            } else {
+                self.effective_value(topic, other)
+            };
+            value
+                .or_else(|| self.default_value(other))?
+                .parse::<u64>()
+                .ok()
         };
         match (size(MAX_MESSAGE_BYTES), size(SEGMENT_BYTES)) {
             (Some(batch), Some(segment)) if segment < batch && name == MAX_MESSAGE_BYTES => {
-                Err(format!("at most {segment} bytes, because a batch must fit into a segment (segment.bytes)"))
+                Err(format!(
+                    "at most {segment} bytes, because a batch must fit into a segment \
+                     (segment.bytes)"
+                ))
             }
             (Some(batch), Some(segment)) if segment < batch && name == SEGMENT_BYTES => {
-                Err(format!("at least {batch} bytes, because a batch must fit into a segment (max.message.bytes)"))
+                Err(format!(
+                    "at least {batch} bytes, because a batch must fit into a segment \
+                     (max.message.bytes)"
+                ))
             }
             _ => Ok(()),
         }
     }
 
-    /// Warns that Kafka forgets which copies of partitions without a leader are complete when `min.insync.replicas`
-    /// changes (KIP-966).
+    /// Warns that Kafka forgets which copies of partitions without a leader are complete when
+    /// `min.insync.replicas` changes (KIP-966).
     fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
         let (mut partitions, mut brokers) = (NamedPartitions::new(), BTreeSet::new());
         for (id, partition) in &self.cluster.topology.partitions {
             let topic = self.cluster.topology.topics.get(&id.topic)?;
             if partition.leader.is_none() && self.counts(change.owner, id.topic) {
-                partitions.entry(topic.name.clone()).or_default().insert(id.number);
+                partitions
+                    .entry(topic.name.clone())
+                    .or_default()
+                    .insert(id.number);
                 brokers.extend(partition.complete_copies());
             }
         }
         let applies = change.name == MIN_ISR && !brokers.is_empty();
-        applies.then_some(ChangeWarning::ForgetsCompleteCopies { partitions, brokers })
+        applies.then_some(ChangeWarning::ForgetsCompleteCopies {
+            partitions,
+            brokers,
+        })
     }
 
     fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
-        let min_isr: u16 = change.to.as_ref().filter(|_| change.name == MIN_ISR)?.parse().ok()?;
-        let replicas = factor(self.partitions_of(change.owner).map(|(partition, _)| partition.replicas.len()).min()?);
+        let min_isr: u16 = change
+            .to
+            .as_ref()
+            .filter(|_| change.name == MIN_ISR)?
+            .parse()
+            .ok()?;
+        let replicas = factor(
+            self.partitions_of(change.owner)
+                .map(|(partition, _)| partition.replicas.len())
+                .min()?,
+        );
         // A partition with one replica has no copy to spare with any value.
-        (1 < min_isr && replicas <= min_isr).then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
+        (1 < min_isr && replicas <= min_isr)
+            .then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
     }
 
     /// Returns the partitions for which this owner's `min.insync.replicas` counts.
-    fn partitions_of(&self, owner: SettingOwner) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
+    fn partitions_of(
+        &self,
+        owner: SettingOwner,
+    ) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
         let all = self.cluster.topology.partitions_with_topics();
-        all.filter(move |(id, ..)| self.counts(owner, id.topic)).map(|(_, partition, topic)| (partition, topic))
+        all.filter(move |(id, ..)| self.counts(owner, id.topic))
+            .map(|(_, partition, topic)| (partition, topic))
     }
 
     fn counts(&self, owner: SettingOwner, topic: TopicId) -> bool {
@@ -238,29 +373,55 @@ impl Planner<'_> {
         let setting = &broker_setting(&change.name)?.setting;
         // Kafka's default is the only one that no broker changes in practice.
         let default = (change.name == UNCLEAN_ELECTIONS).then_some("false");
-        let harm = |from: Option<&String>| setting.harm(from.map(String::as_str), change.to.as_deref().or(default));
+        let harm = |from: Option<&String>| {
+            setting.harm(from.map(String::as_str), change.to.as_deref().or(default))
+        };
         // The old values can differ from broker to broker.
         let known = &self.cluster.readings.broker_settings;
-        if known.is_empty() { harm(None) } else { known.values().find_map(|own| harm(own.effective.get(&change.name))) }
+        if known.is_empty() {
+            harm(None)
+        } else {
+            known
+                .values()
+                .find_map(|own| harm(own.effective.get(&change.name)))
+        }
     }
 
-    /// Returns the value that a topic or broker itself has. The outer `None` means that it is unknown.
+    /// Returns the value that a topic or broker itself has. The outer `None` means that it is
+    /// unknown.
     pub(super) fn own_value(&self, owner: SettingOwner, name: &str) -> Option<Option<String>> {
         let readings = self.cluster.readings;
         let (own, setting) = match owner {
-            SettingOwner::Topic(topic) => (readings.own_topic_settings.get(&topic)?, topic_setting(name)),
-            SettingOwner::Broker(broker) => (&readings.broker_settings.get(&broker)?.own, broker_setting_values(name)),
-            SettingOwner::AllBrokers => {
-                (&readings.broker_settings.values().next()?.shared, broker_setting_values(name))
-            }
+            SettingOwner::Topic(topic) => (
+                readings.own_topic_settings.get(&topic)?,
+                topic_setting(name),
+            ),
+            SettingOwner::Broker(broker) => (
+                &readings.broker_settings.get(&broker)?.own,
+                broker_setting_values(name),
+            ),
+            SettingOwner::AllBrokers => (
+                &readings.broker_settings.values().next()?.shared,
+                broker_setting_values(name),
+            ),
         };
         Some(own.get(name).map(|value| comparable(setting, value)))
     }
 
     pub(super) fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
-        let monitored =
-            || Some(comparable(topic_setting(name), self.cluster.readings.topic_settings.get(&topic)?.get(name)?));
-        self.own_value(SettingOwner::Topic(topic), name).flatten().or_else(monitored)
+        let monitored = || {
+            Some(comparable(
+                topic_setting(name),
+                self.cluster
+                    .readings
+                    .topic_settings
+                    .get(&topic)?
+                    .get(name)?,
+            ))
+        };
+        self.own_value(SettingOwner::Topic(topic), name)
+            .flatten()
+            .or_else(monitored)
     }
 
     /// Returns the default of the brokers, which any topic without a value of its own shows.
@@ -271,13 +432,26 @@ impl Planner<'_> {
     }
 }
 
-pub(in crate::decide) fn unknown_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> ChangeRefusal {
-    let similar = similar(name, known, SIMILAR_MAX).into_iter().map(str::to_owned).collect();
-    ChangeRefusal::UnknownSetting { name: name.to_owned(), similar }
+pub(in crate::decide) fn unknown_setting<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> ChangeRefusal {
+    let similar = similar(name, known, SIMILAR_MAX)
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    ChangeRefusal::UnknownSetting {
+        name: name.to_owned(),
+        similar,
+    }
 }
 
 pub(in crate::decide) fn invalid_value(name: &str, value: &str, allowed: String) -> ChangeRefusal {
-    ChangeRefusal::InvalidValue { name: name.to_owned(), value: value.to_owned(), allowed }
+    ChangeRefusal::InvalidValue {
+        name: name.to_owned(),
+        value: value.to_owned(),
+        allowed,
+    }
 }
 
 fn broker_setting_values(name: &str) -> Option<&'static KafkaSetting> {
@@ -286,5 +460,7 @@ fn broker_setting_values(name: &str) -> Option<&'static KafkaSetting> {
 
 /// Returns the value in the form that plans contain, so that equal values are equal texts.
 fn comparable(setting: Option<&KafkaSetting>, value: &str) -> String {
-    setting.and_then(|setting| setting.parse(value).ok()).unwrap_or_else(|| value.to_owned())
+    setting
+        .and_then(|setting| setting.parse(value).ok())
+        .unwrap_or_else(|| value.to_owned())
 }

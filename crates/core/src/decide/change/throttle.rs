@@ -1,5 +1,5 @@
-//! Lowers the limit of a copy while other replicas fall behind, and then stops it. Also finds the throttles that
-//! somebody else has set, before a change replaces them.
+//! Lowers the limit of a copy while other replicas fall behind, and then stops it. Also finds the
+//! throttles that somebody else has set, before a change replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,24 +12,26 @@ use tanist_model::throttle::THROTTLE_RATES;
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{Partition, Topology};
 
-/// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one is behind. The same
-/// time must pass before the limit is halved again.
+/// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one
+/// is behind. The same time must pass before the limit is halved again.
 const SLOWER_AFTER: Duration = Duration::from_secs(30);
 
 /// How long no replicas may be behind before the limit is doubled, or copying begins again.
 const FASTER_AFTER: Duration = Duration::from_mins(5);
 
-/// Below this share of the planned limit, new replicas of busy partitions would never catch up, so copying stops.
+/// Below this share of the planned limit, new replicas of busy partitions would never catch up, so
+/// copying stops.
 const LOWEST_SHARE: u64 = 8;
 
-/// Settings are read every 30 s, and later if a broker is busy. Until then, the throttle of a change that has just ended
-/// looks as if somebody else had set it.
+/// Settings are read every 30 s, and later if a broker is busy. Until then, the throttle of a
+/// change that has just ended looks as if somebody else had set it.
 pub(super) const READ_WITHIN: Duration = Duration::from_mins(2);
 
 /// Whether other replicas have fallen behind since a copy began.
 #[derive(Debug, Clone)]
 pub struct ThrottleWatch {
-    /// The smallest number of partitions with replicas out of sync so far. These have another cause.
+    /// The smallest number of partitions with replicas out of sync so far. These have another
+    /// cause.
     fewest_behind: usize,
     is_worse: bool,
     /// When that began, or when the limit was last changed.
@@ -38,9 +40,14 @@ pub struct ThrottleWatch {
 }
 
 impl ThrottleWatch {
-    /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet. Replicas on `unstable` brokers
-    /// do not count.
-    pub fn new(now: Timestamp, plan: &ChangePlan, topology: &Topology, unstable: &BTreeSet<BrokerId>) -> Self {
+    /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet.
+    /// Replicas on `unstable` brokers do not count.
+    pub fn new(
+        now: Timestamp,
+        plan: &ChangePlan,
+        topology: &Topology,
+        unstable: &BTreeSet<BrokerId>,
+    ) -> Self {
         Self {
             fewest_behind: partitions_behind(plan, topology, unstable),
             is_worse: false,
@@ -49,7 +56,8 @@ impl ThrottleWatch {
         }
     }
 
-    /// Returns the limit that should apply now, or `None` if copying should stop. `current` is the limit that applies.
+    /// Returns the limit that should apply now, or `None` if copying should stop. `current` is the
+    /// limit that applies.
     pub fn next_rate(
         &mut self,
         now: Timestamp,
@@ -85,18 +93,31 @@ impl ThrottleWatch {
     }
 }
 
-/// Counts the partitions with a replica out of sync although its broker runs. Replicas that the plan adds or removes do not
-/// count.
-fn partitions_behind(plan: &ChangePlan, topology: &Topology, unstable: &BTreeSet<BrokerId>) -> usize {
+/// Counts the partitions with a replica out of sync although its broker runs. Replicas that the
+/// plan adds or removes do not count.
+fn partitions_behind(
+    plan: &ChangePlan,
+    topology: &Topology,
+    unstable: &BTreeSet<BrokerId>,
+) -> usize {
     let is_active = |broker: &BrokerId| !unstable.contains(broker) && topology.is_active(*broker);
     let behind = |partition: &Partition| -> Vec<BrokerId> {
-        let missing = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker) && is_active(broker));
+        let missing = partition
+            .replicas
+            .iter()
+            .filter(|broker| !partition.isr.contains(broker) && is_active(broker));
         missing.copied().collect()
     };
-    let is_short = |partition: &Partition| partition.isr.len() < partition.replicas.len() && partition.leader.is_some();
-    let short = topology.partitions.iter().filter(|(_, partition)| is_short(partition));
-    let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> =
-        short.map(|(id, partition)| (*id, behind(partition))).collect();
+    let is_short = |partition: &Partition| {
+        partition.isr.len() < partition.replicas.len() && partition.leader.is_some()
+    };
+    let short = topology
+        .partitions
+        .iter()
+        .filter(|(_, partition)| is_short(partition));
+    let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> = short
+        .map(|(id, partition)| (*id, behind(partition)))
+        .collect();
     if behind.is_empty() {
         return 0;
     }
@@ -105,14 +126,23 @@ fn partitions_behind(plan: &ChangePlan, topology: &Topology, unstable: &BTreeSet
             brokers.retain(|broker| change.from.contains(broker) && change.to.contains(broker));
         }
     }
-    behind.values().filter(|brokers| !brokers.is_empty()).count()
+    behind
+        .values()
+        .filter(|brokers| !brokers.is_empty())
+        .count()
 }
 
 /// Returns the step that changes the limit of all brokers of a plan.
 pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
-    let rates = setting_changes(&plan.steps).filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
-    let changed = rates.map(|rate| SettingChange { to: Some(bytes_per_s.to_string()), ..rate.clone() });
-    ChangeStep::ChangeSettings { settings: changed.collect() }
+    let rates = setting_changes(&plan.steps)
+        .filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
+    let changed = rates.map(|rate| SettingChange {
+        to: Some(bytes_per_s.to_string()),
+        ..rate.clone()
+    });
+    ChangeStep::ChangeSettings {
+        settings: changed.collect(),
+    }
 }
 
 /// Returns the throttles that the plan replaces, as changes that restore them.
@@ -123,17 +153,31 @@ pub fn foreign_throttles<'a>(
     now: LogTime,
 ) -> Vec<SettingChange> {
     let may_still_show = |change: &&Change| {
-        !change.rates_left_on.is_empty() || change.unthrottled_at.is_some_and(|at| now.since(at) < READ_WITHIN)
+        !change.rates_left_on.is_empty()
+            || change
+                .unthrottled_at
+                .is_some_and(|at| now.since(at) < READ_WITHIN)
     };
-    let removed: Vec<ChangeStep> = changes.filter(may_still_show).filter_map(Change::cleanup).collect();
-    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> =
-        setting_changes(&removed).map(|setting| ((setting.owner, setting.name.as_str()), &setting.to)).collect();
-    let current = |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
-        Some(restored) => (*restored).clone(),
-        None => read_setting(readings, setting).filter(|value| !value.is_empty()),
-    };
+    let removed: Vec<ChangeStep> = changes
+        .filter(may_still_show)
+        .filter_map(Change::cleanup)
+        .collect();
+    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> = setting_changes(&removed)
+        .map(|setting| ((setting.owner, setting.name.as_str()), &setting.to))
+        .collect();
+    let current =
+        |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
+            Some(restored) => (*restored).clone(),
+            None => read_setting(readings, setting).filter(|value| !value.is_empty()),
+        };
     setting_changes(&plan.finally)
-        .filter_map(|setting| Some(SettingChange { from: None, to: Some(current(setting)?), ..setting.clone() }))
+        .filter_map(|setting| {
+            Some(SettingChange {
+                from: None,
+                to: Some(current(setting)?),
+                ..setting.clone()
+            })
+        })
         .collect()
 }
 
@@ -160,19 +204,31 @@ mod tests {
     }
 
     fn plan() -> ChangePlan {
-        let moved = ReplicaChange { partition: partition(0), from: vec![BrokerId(1)], to: vec![BrokerId(2)] };
+        let moved = ReplicaChange {
+            partition: partition(0),
+            from: vec![BrokerId(1)],
+            to: vec![BrokerId(2)],
+        };
         ChangePlan {
-            request: ChangeRequest::Balance { what: BalanceGoal::Replicas, bytes_max: None },
+            request: ChangeRequest::Balance {
+                what: BalanceGoal::Replicas,
+                bytes_max: None,
+            },
             risk: Risk::Costly,
-            steps: vec![ChangeStep::Reassign { partitions: vec![moved] }],
+            steps: vec![ChangeStep::Reassign {
+                partitions: vec![moved],
+            }],
             finally: None,
-            preview: ChangePreview { throttle_bytes_per_s: Some(800), ..ChangePreview::default() },
+            preview: ChangePreview {
+                throttle_bytes_per_s: Some(800),
+                ..ChangePreview::default()
+            },
             warnings: Vec::new(),
         }
     }
 
-    /// Returns the changes of the limit with their times in seconds, and 0 if copying stops. Each state of the cluster
-    /// lasts 400 s.
+    /// Returns the changes of the limit with their times in seconds, and 0 if copying stops. Each
+    /// state of the cluster lasts 400 s.
     fn rates(states: &[&str]) -> Vec<(u64, u64)> {
         let plan = plan();
         let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
@@ -183,7 +239,10 @@ mod tests {
             for second in begin..begin + 400 {
                 let rate = watch.next_rate(at(second), &plan, &topology, &BTreeSet::new(), current);
                 current = rate.unwrap_or(current);
-                if changes.last().is_some_and(|(_, last)| *last != rate.unwrap_or(0)) {
+                if changes
+                    .last()
+                    .is_some_and(|(_, last)| *last != rate.unwrap_or(0))
+                {
                     changes.push((second, rate.unwrap_or(0)));
                 }
             }
@@ -194,30 +253,55 @@ mod tests {
     #[test]
     fn copies_get_slower_and_stop_while_other_replicas_are_behind() {
         let (well, behind) = ("p1 led b1 of 1,2 isr 1,2\n", "p1 led b1 of 1,2 isr 1\n");
-        assert_eq!(rates(&[well, behind]), [(430, 400), (460, 200), (490, 100), (520, 0)]);
-        assert_eq!(rates(&[well, behind, well, well])[4..], [(1100, 100), (1400, 200)]);
+        assert_eq!(
+            rates(&[well, behind]),
+            [(430, 400), (460, 200), (490, 100), (520, 0)]
+        );
+        assert_eq!(
+            rates(&[well, behind, well, well])[4..],
+            [(1100, 100), (1400, 200)]
+        );
     }
 
     #[test]
     fn replicas_that_were_behind_before_do_not_count() {
-        let (one, two) =
-            ("p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1,2\n", "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1\n");
+        let (one, two) = (
+            "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1,2\n",
+            "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1\n",
+        );
         assert_eq!(rates(&[one, one]), []);
         assert_eq!(rates(&[one, two])[0], (430, 400));
     }
 
     #[test]
     fn replicas_that_stay_count_even_if_their_partition_moves() {
-        let moved =
-            ReplicaChange { partition: partition(0), from: vec![BrokerId(1), BrokerId(2)], to: vec![BrokerId(2)] };
-        let plan = |change| ChangePlan { steps: vec![ChangeStep::Reassign { partitions: vec![change] }], ..plan() };
+        let moved = ReplicaChange {
+            partition: partition(0),
+            from: vec![BrokerId(1), BrokerId(2)],
+            to: vec![BrokerId(2)],
+        };
+        let plan = |change| ChangePlan {
+            steps: vec![ChangeStep::Reassign {
+                partitions: vec![change],
+            }],
+            ..plan()
+        };
         let behind = |moved| partitions_behind(&plan(moved), &topology(""), &BTreeSet::new());
         assert_eq!(behind(moved.clone()), 1);
-        assert_eq!(behind(ReplicaChange { to: vec![BrokerId(1)], ..moved }), 0);
+        assert_eq!(
+            behind(ReplicaChange {
+                to: vec![BrokerId(1)],
+                ..moved
+            }),
+            0
+        );
     }
 
     #[test]
     fn replicas_on_fenced_brokers_do_not_count() {
-        assert_eq!(rates(&["p1 led b1 of 1,3 isr 1,3\n", "p1 led b1 of 1,3 isr 1\n"]), []);
+        assert_eq!(
+            rates(&["p1 led b1 of 1,3 isr 1,3\n", "p1 led b1 of 1,3 isr 1\n"]),
+            []
+        );
     }
 }

@@ -6,7 +6,8 @@ use super::ownership::OwnedField;
 use super::{Planner, count};
 use crate::decide::balance::{PlacedPartition, Placement};
 use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile, TopicToCreate,
+    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount,
+    TopicProfile, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
@@ -21,7 +22,9 @@ impl Planner<'_> {
     ) -> Result<ChangePlan, ChangeRefusal> {
         let (id, found) = self.cluster.topic(topic)?;
         if found.internal {
-            return Err(ChangeRefusal::FixedPartitions { topic: topic.clone() });
+            return Err(ChangeRefusal::FixedPartitions {
+                topic: topic.clone(),
+            });
         }
         let current = count(self.cluster.partitions_of(id).count());
         let total = match wanted {
@@ -34,8 +37,12 @@ impl Planner<'_> {
         if total == current {
             return Err(ChangeRefusal::NothingToChange);
         }
-        // While Kafka moves replicas, it lists the old and the new ones, so the replication factor is unknown.
-        let moving = self.cluster.partitions_of(id).filter(|(id, partition)| self.cluster.is_busy(id, partition));
+        // While Kafka moves replicas, it lists the old and the new ones, so the replication factor
+        // is unknown.
+        let moving = self
+            .cluster
+            .partitions_of(id)
+            .filter(|(id, partition)| self.cluster.is_busy(id, partition));
         let moving = self.named(moving.map(|(id, _)| id));
         if !moving.is_empty() {
             return Err(ChangeRefusal::Unhealthy { partitions: moving });
@@ -43,16 +50,33 @@ impl Planner<'_> {
         let limit = self.policy.limits.partitions_per_request;
         if limit < total - current {
             let count = PartitionCount::To(current.saturating_add(limit));
-            let nearest = Box::new(ChangeRequest::Partitions { topic: topic.clone(), count });
+            let nearest = Box::new(ChangeRequest::Partitions {
+                topic: topic.clone(),
+                count,
+            });
             return Err(ChangeRefusal::TooManyPartitions { limit, nearest });
         }
         self.check_owner(topic, &[OwnedField::Partitions(total)])?;
-        let factor = self.cluster.partitions_of(id).map(|(_, partition)| partition.replicas.len()).max().unwrap_or(1);
+        let factor = self
+            .cluster
+            .partitions_of(id)
+            .map(|(_, partition)| partition.replicas.len())
+            .max()
+            .unwrap_or(1);
         let replicas = self.place_new(id, current..total, factor)?;
-        let mut warnings = vec![ChangeWarning::KeysMoveToOtherPartitions, ChangeWarning::ConsumersMissRecords];
+        let mut warnings = vec![
+            ChangeWarning::KeysMoveToOtherPartitions,
+            ChangeWarning::ConsumersMissRecords,
+        ];
         let application = application(topic.text()).map(str::to_owned);
-        warnings.extend(application.map(|application| ChangeWarning::OwnedByApplication { application }));
-        let step = ChangeStep::AddPartitions { topic: id, existing: current, replicas };
+        warnings.extend(
+            application.map(|application| ChangeWarning::OwnedByApplication { application }),
+        );
+        let step = ChangeStep::AddPartitions {
+            topic: id,
+            existing: current,
+            replicas,
+        };
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
@@ -63,38 +87,69 @@ impl Planner<'_> {
         profile: TopicProfile,
     ) -> Result<ChangePlan, ChangeRefusal> {
         if self.cluster.topic(topic).is_ok() {
-            return Err(ChangeRefusal::TopicExists { topic: topic.clone() });
+            return Err(ChangeRefusal::TopicExists {
+                topic: topic.clone(),
+            });
         }
         let metric_name = |name: &str| name.replace('.', "_");
-        let mut names = self.cluster.topology.topics.values().map(|topic| &topic.name);
+        let mut names = self
+            .cluster
+            .topology
+            .topics
+            .values()
+            .map(|topic| &topic.name);
         if let Some(existing) = names.find(|name| metric_name(name) == metric_name(topic.text())) {
-            return Err(ChangeRefusal::TopicNameCollides { topic: topic.clone(), existing: existing.clone() });
+            return Err(ChangeRefusal::TopicNameCollides {
+                topic: topic.clone(),
+                existing: existing.clone(),
+            });
         }
         let limit = self.policy.limits.partitions_per_request;
         if partitions == 0 || limit < partitions {
-            let nearest =
-                ChangeRequest::Create { topic: topic.clone(), partitions: partitions.clamp(1, limit), profile };
-            return Err(ChangeRefusal::TooManyPartitions { limit, nearest: Box::new(nearest) });
+            let nearest = ChangeRequest::Create {
+                topic: topic.clone(),
+                partitions: partitions.clamp(1, limit),
+                profile,
+            };
+            return Err(ChangeRefusal::TooManyPartitions {
+                limit,
+                nearest: Box::new(nearest),
+            });
         }
         let wanted: u16 = match profile {
             TopicProfile::Standard | TopicProfile::Critical => 3,
             TopicProfile::Scratch => 1,
         };
-        let factor = wanted.min(super::factor(self.cluster.usable_brokers().count())).max(1);
+        let factor = wanted
+            .min(super::factor(self.cluster.usable_brokers().count()))
+            .max(1);
         let min_isr = factor.saturating_sub(1).max(1);
         let mut settings = BTreeMap::from([(MIN_ISR.to_owned(), min_isr.to_string())]);
         if profile == TopicProfile::Critical {
             settings.insert(UNCLEAN_ELECTIONS.to_owned(), "false".to_owned());
         }
-        let mut fields = vec![OwnedField::Partitions(partitions), OwnedField::ReplicationFactor(factor)];
-        fields.extend(settings.iter().map(|(name, value)| OwnedField::Setting { name, value: Some(value) }));
+        let mut fields = vec![
+            OwnedField::Partitions(partitions),
+            OwnedField::ReplicationFactor(factor),
+        ];
+        fields.extend(settings.iter().map(|(name, value)| OwnedField::Setting {
+            name,
+            value: Some(value),
+        }));
         self.check_owner(topic, &fields)?;
         let replicas = self.place_new(TopicId::default(), 0..partitions, usize::from(factor))?;
         let mut warnings = Vec::new();
         if factor < wanted {
-            warnings.push(ChangeWarning::FewerReplicas { wanted, replicas: factor });
+            warnings.push(ChangeWarning::FewerReplicas {
+                wanted,
+                replicas: factor,
+            });
         }
-        let step = ChangeStep::CreateTopic(TopicToCreate { name: topic.clone(), replicas, settings });
+        let step = ChangeStep::CreateTopic(TopicToCreate {
+            name: topic.clone(),
+            replicas,
+            settings,
+        });
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
@@ -106,17 +161,28 @@ impl Planner<'_> {
         replication_factor: usize,
     ) -> Result<Vec<Vec<BrokerId>>, ChangeRefusal> {
         let new = |number: u32| PlacedPartition {
-            id: PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) },
+            id: PartitionId {
+                topic,
+                number: i32::try_from(number).unwrap_or(i32::MAX),
+            },
             replicas: Vec::new(),
             bytes: 0,
             bytes_in_per_sec: 0,
             bytes_out_per_sec: None,
             movable: true,
         };
-        let placement = Placement::NewPartitions { partitions: numbers.map(new).collect(), replication_factor };
-        let placed = self.place(&placement).map_err(|why| self.no_place(why, |_, _| None))?;
-        let by_number: BTreeMap<PartitionId, Vec<BrokerId>> =
-            placed.moves.into_iter().map(|moved| (moved.partition, moved.new)).collect();
+        let placement = Placement::NewPartitions {
+            partitions: numbers.map(new).collect(),
+            replication_factor,
+        };
+        let placed = self
+            .place(&placement)
+            .map_err(|why| self.no_place(why, |_, _| None))?;
+        let by_number: BTreeMap<PartitionId, Vec<BrokerId>> = placed
+            .moves
+            .into_iter()
+            .map(|moved| (moved.partition, moved.new))
+            .collect();
         Ok(by_number.into_values().collect())
     }
 }
@@ -124,8 +190,10 @@ impl Planner<'_> {
 /// Returns the application that has probably created a topic, by its name.
 fn application(topic: &str) -> Option<&'static str> {
     let is_streams = topic.ends_with("-changelog") || topic.ends_with("-repartition");
-    let is_connect =
-        ["-offsets", "-configs", "-status"].iter().any(|end| topic.ends_with(end)) && topic.contains("connect");
+    let is_connect = ["-offsets", "-configs", "-status"]
+        .iter()
+        .any(|end| topic.ends_with(end))
+        && topic.contains("connect");
     match topic {
         "_schemas" => Some("Schema Registry"),
         _ if is_streams => Some("Kafka Streams"),

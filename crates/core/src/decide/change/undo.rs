@@ -6,26 +6,38 @@ use std::sync::Arc;
 use super::copy::is_throttle;
 use super::{MOVED_PARTITIONS_MAX, Planner, moved_partitions, plan_change, setting_changes};
 use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning, ChangedSince,
-    ReplicaChange, SettingChange, SettingOwner,
+    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning,
+    ChangedSince, ReplicaChange, SettingChange, SettingOwner,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::Risk;
 use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
-/// Returns the brokers that were drained and not returned. A broker that has replicas again counts as returned.
-pub(super) fn drained_brokers(past: &BTreeMap<ChangeId, Arc<ChangePlan>>, topology: &Topology) -> BTreeSet<BrokerId> {
-    let drained: BTreeSet<BrokerId> = drains(past.iter().map(|(id, plan)| (*id, plan))).into_keys().collect();
+/// Returns the brokers that were drained and not returned. A broker that has replicas again counts
+/// as returned.
+pub(super) fn drained_brokers(
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    topology: &Topology,
+) -> BTreeSet<BrokerId> {
+    let drained: BTreeSet<BrokerId> = drains(past.iter().map(|(id, plan)| (*id, plan)))
+        .into_keys()
+        .collect();
     if drained.is_empty() {
         return drained;
     }
-    let in_use: BTreeSet<BrokerId> =
-        topology.partitions.values().flat_map(|partition| partition.replicas.iter().copied()).collect();
+    let in_use: BTreeSet<BrokerId> = topology
+        .partitions
+        .values()
+        .flat_map(|partition| partition.replicas.iter().copied())
+        .collect();
     drained.difference(&in_use).copied().collect()
 }
 
-/// Returns the newest drain of each broker, unless the broker was returned. `past` are the changes that were carried out.
-pub fn drains<'a>(past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)>) -> BTreeMap<BrokerId, ChangeId> {
+/// Returns the newest drain of each broker, unless the broker was returned. `past` are the changes
+/// that were carried out.
+pub fn drains<'a>(
+    past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)>,
+) -> BTreeMap<BrokerId, ChangeId> {
     let mut drains = BTreeMap::new();
     for (id, plan) in past {
         match &plan.request {
@@ -52,21 +64,35 @@ pub fn drains<'a>(past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)
 }
 
 /// Refuses to undo a change that has not ended. Kafka would copy everything, and then copy it back.
-pub fn check_undo(request: &ChangeRequest, changes: &BTreeMap<ChangeId, Change>) -> Result<(), ChangeRefusal> {
+pub fn check_undo(
+    request: &ChangeRequest,
+    changes: &BTreeMap<ChangeId, Change>,
+) -> Result<(), ChangeRefusal> {
     let is_undone = |id: &ChangeId, change: &Change| match request {
         ChangeRequest::Undo { change } => change == id,
-        ChangeRequest::Return { broker } => change.plan.request == ChangeRequest::Drain { broker: *broker },
+        ChangeRequest::Return { broker } => {
+            change.plan.request == ChangeRequest::Drain { broker: *broker }
+        }
         _ => false,
     };
-    let has_started = |change: &Change| matches!(change.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
-    match changes.iter().find(|(id, change)| has_started(change) && is_undone(id, change)) {
+    let has_started = |change: &Change| {
+        matches!(
+            change.status,
+            ChangeStatus::Running | ChangeStatus::Paused { .. }
+        )
+    };
+    match changes
+        .iter()
+        .find(|(id, change)| has_started(change) && is_undone(id, change))
+    {
         Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),
         None => Ok(()),
     }
 }
 
 impl Planner<'_> {
-    /// Moves the old replicas back. From then on, the broker also gets new ones, so there is a plan even if nothing moves.
+    /// Moves the old replicas back. From then on, the broker also gets new ones, so there is a plan
+    /// even if nothing moves.
     pub(super) fn return_replicas(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
         if let Some(lost) = self.cluster.work.lost_replicas.get(&broker) {
@@ -75,34 +101,75 @@ impl Planner<'_> {
         let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
         match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
             Err(
-                ChangeRefusal::NothingToChange | ChangeRefusal::ChangedSince(_) | ChangeRefusal::DiskWouldFill { .. },
+                ChangeRefusal::NothingToChange
+                | ChangeRefusal::ChangedSince(_)
+                | ChangeRefusal::DiskWouldFill { .. },
             ) => Ok(self.plan(Risk::Reversible, Vec::new(), Vec::new())),
             plan => plan,
         }
     }
 
-    /// Adds the broker to these partitions as their last replica, so that no leader changes. A failback restores the order.
-    fn add_lost_replicas(&self, broker: BrokerId, lost: &PartitionSet) -> Result<ChangePlan, ChangeRefusal> {
+    /// Adds the broker to these partitions as their last replica, so that no leader changes. A
+    /// failback restores the order.
+    fn add_lost_replicas(
+        &self,
+        broker: BrokerId,
+        lost: &PartitionSet,
+    ) -> Result<ChangePlan, ChangeRefusal> {
         let add = |id: PartitionId| {
-            let partition = self.cluster.topology.partitions.get(&id).filter(|now| !now.replicas.contains(&broker))?;
-            let (from, to) = (partition.replicas.clone(), [partition.replicas.as_slice(), &[broker]].concat());
-            let change = ReplicaChange { partition: id, from, to };
-            Some((self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some(), change))
+            let partition = self
+                .cluster
+                .topology
+                .partitions
+                .get(&id)
+                .filter(|now| !now.replicas.contains(&broker))?;
+            let (from, to) = (
+                partition.replicas.clone(),
+                [partition.replicas.as_slice(), &[broker]].concat(),
+            );
+            let change = ReplicaChange {
+                partition: id,
+                from,
+                to,
+            };
+            Some((
+                self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some(),
+                change,
+            ))
         };
         // A partition that must wait would stop the others too. If all must, the refusal says why.
-        let (waiting, possible): (Vec<_>, Vec<_>) = lost.iter().filter_map(add).partition(|(waits, _)| *waits);
-        let changes = if possible.is_empty() { waiting } else { possible };
-        self.change_replicas(changes.into_iter().map(|(_, change)| change).take(MOVED_PARTITIONS_MAX))
+        let (waiting, possible): (Vec<_>, Vec<_>) =
+            lost.iter().filter_map(add).partition(|(waits, _)| *waits);
+        let changes = if possible.is_empty() {
+            waiting
+        } else {
+            possible
+        };
+        self.change_replicas(
+            changes
+                .into_iter()
+                .map(|(_, change)| change)
+                .take(MOVED_PARTITIONS_MAX),
+        )
     }
 
     pub(super) fn undo(&self, change: ChangeId) -> Result<ChangePlan, ChangeRefusal> {
-        let past = self.past.get(&change).ok_or(ChangeRefusal::UnknownChange { change })?;
+        let past = self
+            .past
+            .get(&change)
+            .ok_or(ChangeRefusal::UnknownChange { change })?;
         if !past.can_undo() {
             return Err(ChangeRefusal::CannotUndo { change });
         }
         // The old order of the replicas alone would not end a demotion.
         if let Some(request) = past.request.opposite() {
-            return plan_change(&request, self.cluster.readings, self.past, &self.cluster.work, self.policy);
+            return plan_change(
+                &request,
+                self.cluster.readings,
+                self.past,
+                &self.cluster.work,
+                self.policy,
+            );
         }
         let mut since = ChangedSince::default();
         let settings = self.old_settings(past, &mut since);
@@ -123,22 +190,35 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the old values of the settings, without those that somebody has changed since. The readings can be older than the change.
+    /// Returns the old values of the settings, without those that somebody has changed since. The
+    /// readings can be older than the change.
     fn old_settings(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<SettingChange> {
         let mut old = Vec::new();
         for change in setting_changes(&past.steps).filter(|change| !is_throttle(&change.name)) {
             let owner = match change.owner {
-                SettingOwner::Topic(topic) => self.cluster.topology.topics.get(&topic).map(|topic| topic.name.clone()),
-                SettingOwner::Broker(broker) => {
-                    self.cluster.topology.brokers.contains_key(&broker).then(|| broker.to_string())
-                }
+                SettingOwner::Topic(topic) => self
+                    .cluster
+                    .topology
+                    .topics
+                    .get(&topic)
+                    .map(|topic| topic.name.clone()),
+                SettingOwner::Broker(broker) => self
+                    .cluster
+                    .topology
+                    .brokers
+                    .contains_key(&broker)
+                    .then(|| broker.to_string()),
                 SettingOwner::AllBrokers => Some("all brokers".to_owned()),
             };
             // The topic may have been deleted.
             let Some(owner) = owner else { continue };
             let current = self.own_value(change.owner, &change.name);
             if current.is_none_or(|current| current == change.to || current == change.from) {
-                old.push(SettingChange { from: change.to.clone(), to: change.from.clone(), ..change.clone() });
+                old.push(SettingChange {
+                    from: change.to.clone(),
+                    to: change.from.clone(),
+                    ..change.clone()
+                });
             } else {
                 since.settings.push(format!("{} of {owner}", change.name));
             }
@@ -148,14 +228,22 @@ impl Planner<'_> {
 
     /// Returns the old replicas of the partitions that are still on the brokers of the change.
     fn old_replicas(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<ReplicaChange> {
-        let changes: BTreeMap<PartitionId, _> =
-            moved_partitions(past).map(|change| (change.partition, change)).collect();
+        let changes: BTreeMap<PartitionId, _> = moved_partitions(past)
+            .map(|change| (change.partition, change))
+            .collect();
         let (mut old, mut moved_since) = (Vec::new(), Vec::new());
         for (id, change) in changes {
-            let Some(partition) = self.cluster.topology.partitions.get(&id) else { continue };
-            // While Kafka moves a partition, it lists the old and the new replicas. The plan is then refused.
+            let Some(partition) = self.cluster.topology.partitions.get(&id) else {
+                continue;
+            };
+            // While Kafka moves a partition, it lists the old and the new replicas. The plan is
+            // then refused.
             if has_same_brokers(&partition.replicas, &change.to) || partition.reassigning {
-                old.push(ReplicaChange { partition: id, from: partition.replicas.clone(), to: change.from.clone() });
+                old.push(ReplicaChange {
+                    partition: id,
+                    from: partition.replicas.clone(),
+                    to: change.from.clone(),
+                });
             } else if !has_same_brokers(&partition.replicas, &change.from) {
                 moved_since.push(id);
             }

@@ -11,8 +11,17 @@ fn findings(fixture: &str) -> String {
     let (snapshot, policy) = parse(fixture);
     let findings = detect(&snapshot, &policy);
     let lines = findings.iter().map(|finding| {
-        let votes: Vec<String> = finding.votes.iter().map(|(node, vote)| format!("{node} {:?}", vote.ballot)).collect();
-        format!("{} {}: {}\n", finding.kind, finding.broker, votes.join(", "))
+        let votes: Vec<String> = finding
+            .votes
+            .iter()
+            .map(|(node, vote)| format!("{node} {:?}", vote.ballot))
+            .collect();
+        format!(
+            "{} {}: {}\n",
+            finding.kind,
+            finding.broker,
+            votes.join(", ")
+        )
     });
     lines.collect()
 }
@@ -24,7 +33,10 @@ fn check(fixture: &str, expected: Expect) {
 /// Expects one finding of this kind about b1, which two of the three nodes cannot reach.
 #[track_caller]
 fn check_b1(fixture: &str, kind: &str) {
-    assert_eq!(findings(fixture), format!("{kind} b1: n1 Unreachable, n2 Unreachable, n3 Undecided\n"));
+    assert_eq!(
+        findings(fixture),
+        format!("{kind} b1: n1 Unreachable, n2 Unreachable, n3 Undecided\n")
+    );
 }
 
 fn plain(extra: &str) -> String {
@@ -33,10 +45,13 @@ fn plain(extra: &str) -> String {
 
 /// Nodes 1 and 2 see b1 with this reachability, and all three nodes see this metadata lag.
 fn b1_with(reachability: &str, metadata_lag: &str) -> String {
-    let observations =
-        format!("n1 sees b1 {reachability} 900ms\nn2 sees b1 {reachability} 800ms\nn3 sees b1 late 100ms\n");
+    let observations = format!(
+        "n1 sees b1 {reachability} 900ms\nn2 sees b1 {reachability} 800ms\nn3 sees b1 late 100ms\n"
+    );
     plain(&format!(
-        "{observations}n1 metadata b1 {metadata_lag}\nn2 metadata b1 {metadata_lag}\nn3 metadata b1 {metadata_lag}\n"
+        "{observations}n1 metadata b1 {metadata_lag}\n\
+         n2 metadata b1 {metadata_lag}\n\
+         n3 metadata b1 {metadata_lag}\n"
     ))
 }
 
@@ -67,24 +82,37 @@ fn refusing_broker_missing_in_quorum_has_crashed() {
 
 #[test]
 fn silent_and_lagging_broker_is_unresponsive() {
-    check_b1(&b1_with("timed-out", "lagging 2 records 1"), "BrokerUnresponsive");
+    check_b1(
+        &b1_with("timed-out", "lagging 2 records 1"),
+        "BrokerUnresponsive",
+    );
 }
 
 #[test]
 fn crashed_follower_is_reported() {
-    let fixture = b1_with("refused", "lagging 1 records 1").replace("led b1 of 1,2,3", "led b2 of 2,1,3");
+    let fixture =
+        b1_with("refused", "lagging 1 records 1").replace("led b1 of 1,2,3", "led b2 of 2,1,3");
     check_b1(&fixture, "BrokerCrashed");
 }
 
 #[test]
 fn unreachable_but_caught_up_broker_has_lost_its_clients() {
-    check_b1(&b1_with("refused", "caught-up records 1"), "ClientListenerUnreachable");
-    check_b1(&b1_with("timed-out", "caught-up records 1"), "ClientListenerUnreachable");
+    check_b1(
+        &b1_with("refused", "caught-up records 1"),
+        "ClientListenerUnreachable",
+    );
+    check_b1(
+        &b1_with("timed-out", "caught-up records 1"),
+        "ClientListenerUnreachable",
+    );
 }
 
 #[test]
 fn refusing_broker_that_has_caught_up_again_is_recovering() {
-    check_b1(&b1_with("refused", "caught-up records 2 once-lagging"), "BrokerRecovering");
+    check_b1(
+        &b1_with("refused", "caught-up records 2 once-lagging"),
+        "BrokerRecovering",
+    );
     let fenced = b1_with("refused", "caught-up records 2").replace("b1 rack a", "b1 rack a fenced");
     check_b1(&fenced, "BrokerRecovering");
 }
@@ -92,20 +120,36 @@ fn refusing_broker_that_has_caught_up_again_is_recovering() {
 #[test]
 fn broker_that_lagged_is_judged_after_two_new_records() {
     let no_finding = || expect![""];
-    check(&b1_with("refused", "caught-up records 1 once-lagging"), no_finding());
-    check(&b1_with("timed-out", "caught-up records 1 once-lagging"), no_finding());
+    check(
+        &b1_with("refused", "caught-up records 1 once-lagging"),
+        no_finding(),
+    );
+    check(
+        &b1_with("timed-out", "caught-up records 1 once-lagging"),
+        no_finding(),
+    );
     check_b1(
-        &format!("{}incident b1 inc-5 broker_shut_down idle\n", b1_with("refused", "caught-up records 1 once-lagging")),
+        &format!(
+            "{}incident b1 inc-5 broker_shut_down idle\n",
+            b1_with("refused", "caught-up records 1 once-lagging")
+        ),
         "BrokerShutDown",
     );
-    check_b1(&b1_with("timed-out", "caught-up records 2 once-lagging"), "ClientListenerUnreachable");
+    check_b1(
+        &b1_with("timed-out", "caught-up records 2 once-lagging"),
+        "ClientListenerUnreachable",
+    );
 }
 
 #[test]
 fn metadata_records_before_the_failure_do_not_count() {
     let seen_early_by_n3 = format!(
-        "{PLAIN}n1 sees b1 refused 60ms\nn2 sees b1 refused 60ms\nn3 sees b1 timed-out 5s\n\
-         n1 metadata b1 caught-up records 0\nn2 metadata b1 caught-up records 0\nn3 metadata b1 caught-up records 9\n"
+        "{PLAIN}n1 sees b1 refused 60ms\n\
+         n2 sees b1 refused 60ms\n\
+         n3 sees b1 timed-out 5s\n\
+         n1 metadata b1 caught-up records 0\n\
+         n2 metadata b1 caught-up records 0\n\
+         n3 metadata b1 caught-up records 9\n"
     );
     check(
         &seen_early_by_n3,
@@ -123,8 +167,8 @@ fn metadata_records_before_the_failure_do_not_count() {
 
 #[test]
 fn refusing_broker_outside_all_isrs_has_shut_down() {
-    let left_all_isrs =
-        b1_with("refused", "missing records 1").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
+    let left_all_isrs = b1_with("refused", "missing records 1")
+        .replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
     check_b1(&left_all_isrs, "BrokerShutDown");
 }
 
@@ -140,8 +184,11 @@ fn refusing_broker_is_judged_after_newer_metadata_arrives() {
 
 #[test]
 fn reachable_broker_that_lags_by_four_records_is_reported() {
-    let lagging =
-        |n: u32| (1..=3).map(|node| format!("n{node} metadata b2 lagging {n} records 9\n")).collect::<String>();
+    let lagging = |n: u32| {
+        (1..=3)
+            .map(|node| format!("n{node} metadata b2 lagging {n} records 9\n"))
+            .collect::<String>()
+    };
     check(
         &plain(&lagging(4)),
         expect![[r#"
@@ -163,7 +210,9 @@ fn reachable_broker_that_is_unregistered_is_reported() {
 
 #[test]
 fn disagreement_of_the_nodes_is_reported_after_a_second() {
-    let split = "n1 sees b1 timed-out 600ms\nn2 sees b1 timed-out 500ms\nn3 sees b1 reachable 60s sent 200ms\n";
+    let split = "n1 sees b1 timed-out 600ms\n\
+                 n2 sees b1 timed-out 500ms\n\
+                 n3 sees b1 reachable 60s sent 200ms\n";
     check(&plain(split), expect![""]);
     check(
         &plain(&split.replace("timed-out 600ms", "timed-out 1600ms")),
@@ -175,8 +224,11 @@ fn disagreement_of_the_nodes_is_reported_after_a_second() {
 
 #[test]
 fn answer_to_an_earlier_request_is_no_contradiction() {
-    let sent_before = "n1 sees b1 refused 60ms\nn2 sees b1 refused 50ms\nn3 sees b1 reachable 60s sent 61ms\n\
-        n1 metadata b1 unknown\nn2 metadata b1 unknown\n";
+    let sent_before = "n1 sees b1 refused 60ms\n\
+                       n2 sees b1 refused 50ms\n\
+                       n3 sees b1 reachable 60s sent 61ms\n\
+                       n1 metadata b1 unknown\n\
+                       n2 metadata b1 unknown\n";
     check_b1(&plain(sent_before), "LeaderUnreachable");
 }
 
@@ -218,11 +270,18 @@ fn all_brokers_are_unknown_if_most_nodes_are_unhealthy() {
 
 #[test]
 fn old_reports_and_abstaining_nodes_do_not_count() {
-    for lost in ["n2 age 501ms", "n2 local-health 4", "n2 no-vote b1", "n2 unheard"] {
+    for lost in [
+        "n2 age 501ms",
+        "n2 local-health 4",
+        "n2 no-vote b1",
+        "n2 unheard",
+    ] {
         check(&plain(&format!("{REFUSED}{lost}\n")), expect![""]);
     }
     check_b1(
-        &plain(&format!("{REFUSED}n2 age 500ms\nn2 local-health 3\nn3 sees b1 late 20ms sent 900ms\n")),
+        &plain(&format!(
+            "{REFUSED}n2 age 500ms\nn2 local-health 3\nn3 sees b1 late 20ms sent 900ms\n"
+        )),
         "LeaderUnreachable",
     );
 }
@@ -230,26 +289,42 @@ fn old_reports_and_abstaining_nodes_do_not_count() {
 #[test]
 fn incident_keeps_its_finding_until_the_broker_is_healthy() {
     // Tanist has taken the broker out of all ISRs. That must not look like a controlled shutdown.
-    let after_fence =
-        b1_with("refused", "missing records 3").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
-    check_b1(&format!("{after_fence}incident b1 inc-5 broker_crashed acted\n"), "BrokerCrashed");
+    let after_fence = b1_with("refused", "missing records 3")
+        .replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
+    check_b1(
+        &format!("{after_fence}incident b1 inc-5 broker_crashed acted\n"),
+        "BrokerCrashed",
+    );
     check(
-        &plain("n1 sees b1 recovering 2s\nn2 sees b1 recovering 2s\nincident b1 inc-5 broker_unresponsive acted\n"),
+        &plain(
+            "n1 sees b1 recovering 2s\n\
+             n2 sees b1 recovering 2s\n\
+             incident b1 inc-5 broker_unresponsive acted\n",
+        ),
         expect![[r#"
             BrokerUnresponsive b1: n1 Undecided, n2 Undecided, n3 Undecided
         "#]],
     );
-    check(&plain("incident b1 inc-5 broker_unresponsive acted\n"), expect![""]);
+    check(
+        &plain("incident b1 inc-5 broker_unresponsive acted\n"),
+        expect![""],
+    );
 }
 
 #[test]
 fn finding_of_an_incident_changes_when_more_is_known() {
     check_b1(
-        &format!("{}incident b1 inc-5 leader_unreachable acted\n", b1_with("refused", "lagging 1 records 1")),
+        &format!(
+            "{}incident b1 inc-5 leader_unreachable acted\n",
+            b1_with("refused", "lagging 1 records 1")
+        ),
         "BrokerCrashed",
     );
     check_b1(
-        &format!("{}incident b1 inc-5 broker_crashed acted\n", b1_with("refused", "caught-up records 2 once-lagging")),
+        &format!(
+            "{}incident b1 inc-5 broker_crashed acted\n",
+            b1_with("refused", "caught-up records 2 once-lagging")
+        ),
         "BrokerRecovering",
     );
 }
@@ -257,20 +332,26 @@ fn finding_of_an_incident_changes_when_more_is_known() {
 #[test]
 fn crash_can_become_a_shutdown_only_within_two_seconds() {
     let left_all_isrs = |unreachable_for: &str| {
-        let left =
-            b1_with("refused", "missing records 1").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
+        let left = b1_with("refused", "missing records 1")
+            .replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
         left.replace("900ms", unreachable_for)
             .replace("800ms", unreachable_for)
             .replace("late 100ms", &format!("refused {unreachable_for}"))
     };
     check(
-        &format!("{}incident b1 inc-5 broker_crashed open\n", left_all_isrs("1s")),
+        &format!(
+            "{}incident b1 inc-5 broker_crashed open\n",
+            left_all_isrs("1s")
+        ),
         expect![[r#"
             BrokerShutDown b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
     );
     check(
-        &format!("{}incident b1 inc-5 broker_crashed open\n", left_all_isrs("2s")),
+        &format!(
+            "{}incident b1 inc-5 broker_crashed open\n",
+            left_all_isrs("2s")
+        ),
         expect![[r#"
             BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
@@ -290,7 +371,10 @@ fn newer_metadata_is_awaited_after_a_refused_connection() {
         let (snapshot, policy) = parse(&plain(&format!("{REFUSED}{lines}")));
         awaiting_topology(&snapshot, &policy)
     };
-    assert_eq!(awaiting("single-source\ntopology-age 100ms\n"), [BrokerId(1)].into());
+    assert_eq!(
+        awaiting("single-source\ntopology-age 100ms\n"),
+        [BrokerId(1)].into()
+    );
     assert!(awaiting("single-source\ntopology-age 60ms\n").is_empty());
     let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\ntopology-age 2s\n";
     assert!(awaiting(long).is_empty());

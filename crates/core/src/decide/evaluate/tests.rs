@@ -14,12 +14,15 @@ use crate::decide::replay::{ReplayResult, replay};
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::chunk::ENTRY_BYTES_MAX;
 use tanist_model::ids::{Listener, NodeId, Offset, Rack};
-use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading};
+use tanist_model::observation::{
+    ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading,
+};
 use tanist_model::plan::{Action, OriginalAssignment, StepCondition};
 use tanist_model::record::{DecidedAction, Decision};
 use tanist_model::time::{LogTime, Timestamp};
 
-/// A random cluster with random failures, as fixture text, so that people can read what proptest prints.
+/// A random cluster with random failures, as fixture text, so that people can read what proptest
+/// prints.
 fn random_cluster() -> impl Strategy<Value = String> {
     let brokers = 3_usize..=6;
     brokers.prop_flat_map(|brokers| {
@@ -27,15 +30,26 @@ fn random_cluster() -> impl Strategy<Value = String> {
             Just((1..=brokers).collect::<Vec<_>>()).prop_shuffle(),
             1..=brokers.min(4),
             // Which replicas are in the ISR and in the ELR, one bit each.
-            (prop_oneof![3 => Just(0b1111_usize), 2 => 0..16_usize, 1 => Just(0)], 0..16_usize),
+            (
+                prop_oneof![3 => Just(0b1111_usize), 2 => 0..16_usize, 1 => Just(0)],
+                0..16_usize,
+            ),
             0..5_usize,
             1..=3_u32,
         );
         let partitions = prop::collection::vec(partition, 1..12);
-        let observations = prop::collection::vec((0..3_usize, 1..=brokers, 0..6_usize, 10..900_u32), 0..8);
+        let observations =
+            prop::collection::vec((0..3_usize, 1..=brokers, 0..6_usize, 10..900_u32), 0..8);
         let metadata_lags = prop::collection::vec((0..3_usize, 1..=brokers, 0..4_usize), 0..6);
         let extras = prop::collection::vec(0..8_usize, 0..4);
-        (Just(brokers), partitions, observations, metadata_lags, extras).prop_map(to_fixture)
+        (
+            Just(brokers),
+            partitions,
+            observations,
+            metadata_lags,
+            extras,
+        )
+            .prop_map(to_fixture)
     })
 }
 
@@ -50,29 +64,60 @@ type ClusterParts = (
 fn to_fixture((brokers, partitions, observations, metadata_lags, extras): ClusterParts) -> String {
     let join = |ids: &[usize]| match ids {
         [] => "-".to_owned(),
-        ids => ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+        ids => ids
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(","),
     };
-    let mut text: String = (1..=brokers).map(|id| format!("broker b{id} rack r{}\n", id % 2)).collect();
+    let mut text: String = (1..=brokers)
+        .map(|id| format!("broker b{id} rack r{}\n", id % 2))
+        .collect();
     for (number, (order, factor, in_sync, leader, min_isr)) in partitions.iter().enumerate() {
         let replicas = &order[..*factor];
         let chosen = |bits: usize| -> Vec<usize> {
-            replicas.iter().enumerate().filter(|(index, _)| bits >> index & 1 == 1).map(|(_, id)| *id).collect()
+            replicas
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| bits >> index & 1 == 1)
+                .map(|(_, id)| *id)
+                .collect()
         };
         let isr = chosen(in_sync.0);
-        let elr: Vec<usize> = chosen(in_sync.1).into_iter().filter(|id| !isr.contains(id)).collect();
+        let elr: Vec<usize> = chosen(in_sync.1)
+            .into_iter()
+            .filter(|id| !isr.contains(id))
+            .collect();
         // If the ISR is empty, the last leader is still named.
-        let leader = isr.get(*leader).or(isr.first()).or(replicas.first()).copied().unwrap_or(1);
+        let leader = isr
+            .get(*leader)
+            .or(isr.first())
+            .or(replicas.first())
+            .copied()
+            .unwrap_or(1);
         let (all, isr, elr) = (join(replicas), join(&isr), join(&elr));
         text += &format!("p{number} led b{leader} of {all} isr {isr} elr {elr} min {min_isr}\n");
     }
     // Two nodes see b1 as unreachable, so that there is usually something to decide.
     text += "n1 sees b1 refused 90ms\nn2 sees b1 refused 80ms\n";
     for (node, broker, reachability, ms) in observations {
-        let name = ["reachable", "late", "refused", "timed-out", "recovering", "denied"][reachability];
+        let name = [
+            "reachable",
+            "late",
+            "refused",
+            "timed-out",
+            "recovering",
+            "denied",
+        ][reachability];
         text += &format!("n{} sees b{broker} {name} {ms}ms sent 950ms\n", node + 1);
     }
     for (node, broker, state) in metadata_lags {
-        let lag = ["caught-up records 0", "caught-up records 1", "lagging 1 records 1", "missing records 2"][state];
+        let lag = [
+            "caught-up records 0",
+            "caught-up records 1",
+            "lagging 1 records 1",
+            "missing records 2",
+        ][state];
         text += &format!("n{} metadata b{broker} {lag}\n", node + 1);
     }
     for extra in extras {
@@ -95,7 +140,9 @@ fn check(
     property: impl Fn(&Snapshot, &Policy, &EvaluatedFinding) -> Result<(), TestCaseError>,
 ) -> Result<(), TestCaseError> {
     let (snapshot, policy) = parse(text);
-    evaluate(&snapshot, &policy).iter().try_for_each(|evaluation| property(&snapshot, &policy, evaluation))
+    evaluate(&snapshot, &policy)
+        .iter()
+        .try_for_each(|evaluation| property(&snapshot, &policy, evaluation))
 }
 
 proptest! {
@@ -203,7 +250,10 @@ fn recorded(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Decision {
         plan_digest: evaluation.remedy.plan().map(|(_, digest)| digest),
         ruling: evaluation.remedy.ruling().cloned(),
         review: None,
-        verdict: evaluation.remedy.inaction().map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
+        verdict: evaluation
+            .remedy
+            .inaction()
+            .map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
     }
 }
 
@@ -213,7 +263,8 @@ fn failover_decision() -> (Snapshot, Policy, Decision) {
     (snapshot, policy, decision)
 }
 
-/// A longer record would need several Raft entries, and Tanist can act only after the nodes have stored all of it.
+/// A longer record would need several Raft entries, and Tanist can act only after the nodes have
+/// stored all of it.
 #[test]
 fn decision_about_500_partitions_fits_one_raft_entry() {
     let led = PLAIN.replace("p0..p5", "p0..p499");
@@ -238,28 +289,45 @@ fn replay_names_what_was_changed_in_a_decision_record() {
     };
     assert!(differs(&|d| d.plan.as_mut().expect("a plan").steps.clear()).starts_with("the plan"));
     assert!(differs(&|d| d.ruling = Some(GuardRuling::Held(Vec::new()))).starts_with("the ruling"));
-    assert!(differs(&|d| d.finding.as_mut().expect("a finding").partitions_led = 99).starts_with("the finding"));
     assert!(
-        differs(&|d| d.verdict = DecidedAction::DoNothing(Inaction::WarningOnly(FindingKind::UnregisteredButRunning)))
-            .starts_with("the reason")
+        differs(&|d| d.finding.as_mut().expect("a finding").partitions_led = 99)
+            .starts_with("the finding")
+    );
+    assert!(
+        differs(&|d| d.verdict =
+            DecidedAction::DoNothing(Inaction::WarningOnly(FindingKind::UnregisteredButRunning)))
+        .starts_with("the reason")
     );
     assert!(differs(&|d| d.snapshot.constraints.paused = true).starts_with("the ruling"));
     let mut other = policy.clone();
     other.limits.partitions_per_request = 2;
-    assert!(matches!(replay(&decision, &other), ReplayResult::Differs { .. }));
+    assert!(matches!(
+        replay(&decision, &other),
+        ReplayResult::Differs { .. }
+    ));
 }
 
 #[test]
 fn failback_decision_can_be_repeated_from_its_record() {
-    let fixture =
-        "broker b1\nbroker b2\nbroker b3\np0..p99 led b2 of 2,3,1 isr 1,2,3\np100..p200 led b3 of 3,2,1 isr 1,2,3\n";
+    let fixture = "broker b1\n\
+                   broker b2\n\
+                   broker b3\n\
+                   p0..p99 led b2 of 2,3,1 isr 1,2,3\n\
+                   p100..p200 led b3 of 3,2,1 isr 1,2,3\n";
     let (snapshot, policy) = parse(fixture);
     let undo = [OriginalAssignment {
         partitions: (0..=99).map(partition).collect(),
         replicas: [1, 2, 3].map(BrokerId).to_vec(),
         leader: Some(BrokerId(1)),
     }];
-    let plan = plan_failback(BrokerId(1), tanist_model::ids::IncidentId(5), &undo, &snapshot, &policy).expect("a plan");
+    let plan = plan_failback(
+        BrokerId(1),
+        tanist_model::ids::IncidentId(5),
+        &undo,
+        &snapshot,
+        &policy,
+    )
+    .expect("a plan");
     let pruned = prune_to_plan(&snapshot, &plan);
     assert_eq!(pruned.topology.partitions.len(), 100);
     let decision = Decision {
@@ -284,13 +352,18 @@ fn order_of_facts_does_not_change_the_digest() {
     let (mut rng, mut planned) = (42_u64, 0);
     for text in std::iter::once(first).chain(generated) {
         let (snapshot, policy) = parse(&text);
-        let mut results: BTreeSet<String> =
-            (0..3).map(|_| evaluate_in_random_order(&mut rng, &snapshot, &policy)).collect();
+        let mut results: BTreeSet<String> = (0..3)
+            .map(|_| evaluate_in_random_order(&mut rng, &snapshot, &policy))
+            .collect();
         // Skip clusters that need no plan.
         if !results.iter().any(|result| result.contains("Some(")) {
             continue;
         }
-        let (first, later) = if cfg!(feature = "soak") { (1000, 50) } else { (200, 20) };
+        let (first, later) = if cfg!(feature = "soak") {
+            (1000, 50)
+        } else {
+            (200, 20)
+        };
         let orders = if planned == 0 { first } else { later };
         results.extend((3..orders).map(|_| evaluate_in_random_order(&mut rng, &snapshot, &policy)));
         assert_eq!(results.len(), 1, "{text}{results:#?}");
@@ -302,39 +375,87 @@ fn order_of_facts_does_not_change_the_digest() {
     panic!("only {planned} clusters needed a plan");
 }
 
-/// Replays the facts of a snapshot in random order and returns the resulting decisions. Facts from the same source keep
-/// their order. Two brokers return metadata that is partly older and partly newer.
+/// Replays the facts of a snapshot in random order and returns the resulting decisions. Facts from
+/// the same source keep their order. Two brokers return metadata that is partly older and partly
+/// newer.
 fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy) -> String {
     let now = Timestamp(60_000_000);
     let ago = |ms: u64| now.minus(std::time::Duration::from_millis(ms));
     let mut sources: Vec<Vec<Fact>> = Vec::new();
-    let topology_facts =
-        |topology, sources, sent_at| vec![Fact::Topology(TopologyReading { topology, sources, sent_at })];
-    sources.push(topology_facts(Arc::clone(&snapshot.topology), BTreeSet::new(), ago(40)));
+    let topology_facts = |topology, sources, sent_at| {
+        vec![Fact::Topology(TopologyReading {
+            topology,
+            sources,
+            sent_at,
+        })]
+    };
+    sources.push(topology_facts(
+        Arc::clone(&snapshot.topology),
+        BTreeSet::new(),
+        ago(40),
+    ));
     for (broker, late, ahead) in [(2, 90, 0), (3, 60, 1)] {
         let source = [BrokerId(broker)].into();
-        sources.push(topology_facts(Arc::new(metadata_of_broker(&snapshot.topology, ahead)), source, ago(late)));
+        sources.push(topology_facts(
+            Arc::new(metadata_of_broker(&snapshot.topology, ahead)),
+            source,
+            ago(late),
+        ));
     }
-    let mut tracker = BrokerTracker::new(NodeId(1), policy, Listener("CLIENTS".into()), BTreeSet::new());
+    let mut tracker = BrokerTracker::new(
+        NodeId(1),
+        policy,
+        Listener("CLIENTS".into()),
+        BTreeSet::new(),
+    );
     for broker in snapshot.topology.brokers.keys() {
         for id in snapshot.topology.partitions.keys() {
-            let Some(end) = snapshot.log_ends.get(id, *broker) else { continue };
+            let Some(end) = snapshot.log_ends.get(id, *broker) else {
+                continue;
+            };
             let log_ends = [(*id, end)].into();
-            sources.push(vec![Fact::Offsets(offsets_reading(broker.0, ago(40), log_ends))]);
+            sources.push(vec![Fact::Offsets(offsets_reading(
+                broker.0,
+                ago(40),
+                log_ends,
+            ))]);
         }
         sources.push(connection_facts(*broker, snapshot, ago(70)));
     }
-    let brokers = |end| snapshot.topology.brokers.keys().map(|broker| (*broker, Offset(end))).collect();
-    let quorum_fact =
-        |(end, late): (u64, u64)| Fact::Quorum(QuorumReading::sample(9, ago(late), Offset(end), brokers(end)));
-    sources.push([(48, 1540), (49, 1040), (50, 540), (51, 40)].map(quorum_fact).into());
+    let brokers = |end| {
+        snapshot
+            .topology
+            .brokers
+            .keys()
+            .map(|broker| (*broker, Offset(end)))
+            .collect()
+    };
+    let quorum_fact = |(end, late): (u64, u64)| {
+        Fact::Quorum(QuorumReading::sample(
+            9,
+            ago(late),
+            Offset(end),
+            brokers(end),
+        ))
+    };
+    sources.push(
+        [(48, 1540), (49, 1040), (50, 540), (51, 40)]
+            .map(quorum_fact)
+            .into(),
+    );
     while let Some(fact) = next_fact(rng, &mut sources) {
         let _ = tracker.note(&Observation { at: now, fact });
     }
-    let mut received: Vec<_> = snapshot.reports.iter().filter(|(node, _)| **node != NodeId(1)).collect();
+    let mut received: Vec<_> = snapshot
+        .reports
+        .iter()
+        .filter(|(node, _)| **node != NodeId(1))
+        .collect();
     shuffle(rng, &mut received);
-    let mut reports: BTreeMap<_, _> =
-        received.into_iter().map(|(node, received)| (*node, (now, &received.report))).collect();
+    let mut reports: BTreeMap<_, _> = received
+        .into_iter()
+        .map(|(node, received)| (*node, (now, &received.report)))
+        .collect();
     let own = tracker.report(now);
     reports.insert(NodeId(1), (now, &own));
     let inputs = SnapshotInputs {
@@ -348,7 +469,11 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     };
     let decided = evaluate(&assemble(&inputs, policy), policy);
     let key = decided.iter().map(|evaluation| {
-        (evaluation.finding.kind, evaluation.finding.broker, evaluation.remedy.plan().map(|plan| plan.1))
+        (
+            evaluation.finding.kind,
+            evaluation.finding.broker,
+            evaluation.remedy.plan().map(|plan| plan.1),
+        )
     });
     format!("{:?}", key.collect::<Vec<_>>())
 }
@@ -359,24 +484,48 @@ fn metadata_of_broker(topology: &Topology, ahead: i32) -> Topology {
     for (id, partition) in &mut metadata.partitions {
         let elected_later = id.number % 3 == ahead;
         partition.leader_epoch.0 += if elected_later { 1 } else { -1 };
-        partition.leader = partition.isr.iter().nth(usize::from(elected_later)).copied().or(partition.leader);
+        partition.leader = partition
+            .isr
+            .iter()
+            .nth(usize::from(elected_later))
+            .copied()
+            .or(partition.leader);
         partition.elr.clear();
     }
     metadata
 }
 
-/// The connection events of node 1: closed and refused twice if it sees the broker as unreachable, otherwise an answer.
+/// The connection events of node 1: closed and refused twice if it sees the broker as unreachable,
+/// otherwise an answer.
 fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -> Vec<Fact> {
     let listener = || Listener("CLIENTS".into());
-    let event_fact = |event| Fact::Connection { broker, listener: listener(), event };
+    let event_fact = |event| Fact::Connection {
+        broker,
+        listener: listener(),
+        event,
+    };
     let observation = snapshot.reports[&NodeId(1)].report.brokers.get(&broker);
-    let answered = PingOutcome::Answered { rtt: std::time::Duration::from_millis(1) };
+    let answered = PingOutcome::Answered {
+        rtt: std::time::Duration::from_millis(1),
+    };
     let mut facts = vec![
         event_fact(ConnectionEvent::Opened),
-        Fact::Ping { broker, listener: listener(), sent_at, outcome: answered },
+        Fact::Ping {
+            broker,
+            listener: listener(),
+            sent_at,
+            outcome: answered,
+        },
     ];
     if observation.is_some_and(|observation| observation.reachability.is_unreachable()) {
-        facts.extend([ConnectionEvent::Closed, ConnectionEvent::Refused, ConnectionEvent::Refused].map(event_fact));
+        facts.extend(
+            [
+                ConnectionEvent::Closed,
+                ConnectionEvent::Refused,
+                ConnectionEvent::Refused,
+            ]
+            .map(event_fact),
+        );
     }
     facts
 }
@@ -389,7 +538,9 @@ fn next_fact(rng: &mut u64, sources: &mut Vec<Vec<Fact>>) -> Option<Fact> {
 }
 
 fn pick(rng: &mut u64, count: usize) -> Option<usize> {
-    *rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+    *rng = rng
+        .wrapping_mul(6_364_136_223_846_793_005)
+        .wrapping_add(1_442_695_040_888_963_407);
     usize::try_from(*rng >> 33).unwrap().checked_rem(count)
 }
 
@@ -404,7 +555,9 @@ fn shuffle<T>(rng: &mut u64, items: &mut [T]) {
 fn blast_radius_is_named_even_if_no_node_may_vote() {
     let inaction = |extra: &str| {
         let refused = |broker: &str| {
-            (1..=3).map(|n| format!("n{n} sees {broker} refused 9s sent 9s\nn{n} local-health 8\n")).collect::<String>()
+            (1..=3)
+                .map(|n| format!("n{n} sees {broker} refused 9s sent 9s\nn{n} local-health 8\n"))
+                .collect::<String>()
         };
         let (snapshot, policy) = parse(&format!(
             "{PLAIN}incident b1 inc-4 broker_crashed open\n{}{}",
@@ -417,8 +570,27 @@ fn blast_radius_is_named_even_if_no_node_may_vote() {
             .and_then(|evaluation| evaluation.remedy.inaction())
     };
     let held = |objection| Some(Inaction::Held(vec![objection]));
-    assert_eq!(inaction(""), held(Objection::NoMajority { votes: 0, needed: 2 }));
+    assert_eq!(
+        inaction(""),
+        held(Objection::NoMajority {
+            votes: 0,
+            needed: 2
+        })
+    );
     let racks = ["a", "b"].map(|rack| Rack(rack.to_owned())).into();
-    assert_eq!(inaction("b2 is gone"), held(Objection::BlastRadius { unreachable: 2, limit: 1, racks }));
-    assert_eq!(inaction("b2 is gone\nmaintenance b2\n"), held(Objection::NoMajority { votes: 0, needed: 2 }));
+    assert_eq!(
+        inaction("b2 is gone"),
+        held(Objection::BlastRadius {
+            unreachable: 2,
+            limit: 1,
+            racks
+        })
+    );
+    assert_eq!(
+        inaction("b2 is gone\nmaintenance b2\n"),
+        held(Objection::NoMajority {
+            votes: 0,
+            needed: 2
+        })
+    );
 }

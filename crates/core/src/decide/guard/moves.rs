@@ -20,37 +20,62 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
             check_move(moved, &step.action, &earlier, context, objections);
         }
         if let Action::RemoveFromIsr { broker, moves } = &step.action {
-            // If a second replica has failed too, it leaves the ISR at any moment, and the request then removes a replica.
-            let names_other_failed =
-                |moved: &&Move| moved.old_replicas.iter().any(|replica| replica != broker && failed.contains(replica));
-            let at_risk = moves.iter().filter(names_other_failed).flat_map(|moved| moved.partitions.iter());
+            // If a second replica has failed too, it leaves the ISR at any moment, and the request
+            // then removes a replica.
+            let names_other_failed = |moved: &&Move| {
+                moved
+                    .old_replicas
+                    .iter()
+                    .any(|replica| replica != broker && failed.contains(replica))
+            };
+            let at_risk = moves
+                .iter()
+                .filter(names_other_failed)
+                .flat_map(|moved| moved.partitions.iter());
             object_to(at_risk.collect(), Objection::MayLoseReplicas, objections);
 
-            earlier.extend(moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))));
+            earlier.extend(
+                moves
+                    .iter()
+                    .flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))),
+            );
         }
     }
     check_records_at_risk(plan, context, objections);
     check_suspected_leaders(plan, context, objections);
 }
 
-/// A suspected broker gets leadership only through its own trial, or from a failed broker if no other replica can take it.
+/// A suspected broker gets leadership only through its own trial, or from a failed broker if no
+/// other replica can take it.
 fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let moves = || plan.steps.iter().flat_map(|step| step.action.moves());
     let elections = || moves().filter(|moved| moved.leader != Some(moved.new_leader));
 
-    for elected in elections().map(|moved| moved.new_leader).filter(|broker| context.is_suspected(*broker)) {
+    for elected in elections()
+        .map(|moved| moved.new_leader)
+        .filter(|broker| context.is_suspected(*broker))
+    {
         let is_allowed = match &plan.origin {
             Origin::Finding { .. } => {
-                let choices = plan.choices.iter().filter(|choice| choice.chosen == Some(elected));
-                choices.flat_map(|choice| &choice.candidates).all(|candidate| {
-                    matches!(candidate.result, CandidateResult::Ineligible(_)) || context.is_suspected(candidate.broker)
-                })
+                let choices = plan
+                    .choices
+                    .iter()
+                    .filter(|choice| choice.chosen == Some(elected));
+                choices
+                    .flat_map(|choice| &choice.candidates)
+                    .all(|candidate| {
+                        matches!(candidate.result, CandidateResult::Ineligible(_))
+                            || context.is_suspected(candidate.broker)
+                    })
             }
             // It takes back the partition of a trial that has just failed.
-            Origin::Undo { by: Actor::Tanist, .. } => true,
+            Origin::Undo {
+                by: Actor::Tanist, ..
+            } => true,
             Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
-                let begins_with_trial =
-                    moves().next().is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
+                let begins_with_trial = moves().next().is_some_and(|first| {
+                    first.new_leader == elected && first.leader != Some(elected)
+                });
                 begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
             }
             Origin::Isolation { .. } | Origin::Change { .. } => false,
@@ -61,8 +86,8 @@ fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: 
     }
 }
 
-/// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends can be read 5 s apart,
-/// so a smaller limit would hold back plans that lose nothing.
+/// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends
+/// can be read 5 s apart, so a smaller limit would hold back plans that lose nothing.
 const AT_RISK_SECONDS_MAX: u64 = 20;
 
 /// This many records may always be lost, also if the topic's traffic is unknown.
@@ -78,10 +103,11 @@ struct TopicAtRisk {
     lacks_log_ends: bool,
 }
 
-/// Checks how many acks=1 records the plan may lose: for each topic, those of live leaders that the new leaders lack.
+/// Checks how many acks=1 records the plan may lose: for each topic, those of live leaders that the
+/// new leaders lack.
 ///
-/// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the operator. A failback
-/// is never urgent, so an unknown number is an objection.
+/// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the
+/// operator. A failback is never urgent, so an unknown number is an objection.
 fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let needs_log_ends = match &plan.origin {
         _ if plan
@@ -91,16 +117,27 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             false
         }
         Origin::Failback { .. } => true,
-        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return,
+        Origin::Finding { .. }
+        | Origin::Undo { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => return,
     };
     let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
     for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
         let target = moved.new_leader;
-        let Some(leader) = moved.leader.filter(|leader| *leader != target) else { continue };
+        let Some(leader) = moved.leader.filter(|leader| *leader != target) else {
+            continue;
+        };
         for id in moved.partitions.iter() {
             let end = |broker: BrokerId| Some(context.snapshot.log_ends.get(&id, broker)?.offset.0);
-            let unreplicated = end(leader).zip(end(target)).map(|(old, new)| old.saturating_sub(new));
-            let per_s = context.snapshot.records_in_per_sec.get(&id, leader).unwrap_or_default();
+            let unreplicated = end(leader)
+                .zip(end(target))
+                .map(|(old, new)| old.saturating_sub(new));
+            let per_s = context
+                .snapshot
+                .records_in_per_sec
+                .get(&id, leader)
+                .unwrap_or_default();
             let topic = topics.entry(id.topic).or_default();
             topic.partitions.push(id);
             topic.records_per_s = topic.records_per_s.saturating_add(per_s);
@@ -111,29 +148,51 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
         }
     }
     for topic in topics.into_values() {
-        let limit = topic.records_per_s.saturating_mul(AT_RISK_SECONDS_MAX).max(AT_RISK_RECORDS_MIN);
+        let limit = topic
+            .records_per_s
+            .saturating_mul(AT_RISK_SECONDS_MAX)
+            .max(AT_RISK_RECORDS_MIN);
         let records = Some(topic.records).filter(|_| !topic.lacks_log_ends);
         if records.map_or(needs_log_ends, |records| limit < records) {
             let partitions = topic.partitions.into_iter().collect();
-            objections.insert(Objection::AtRisk { partitions, records, limit });
+            objections.insert(Objection::AtRisk {
+                partitions,
+                records,
+                limit,
+            });
         }
     }
 }
 
-fn check_size(index: usize, step: &Step, plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+fn check_size(
+    index: usize,
+    step: &Step,
+    plan: &Plan,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     let limits = &context.policy.limits;
     let limit = match &plan.origin {
         Origin::Finding { .. } => limits.partitions_per_request,
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }
+        Origin::Failback { .. }
+        | Origin::Undo { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. }
             if index == 0 =>
         {
             1
         }
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
-            limits.partitions_per_batch
-        }
+        Origin::Failback { .. }
+        | Origin::Undo { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => limits.partitions_per_batch,
     };
-    let moves: usize = step.action.moves().iter().map(|moved| moved.partitions.len()).sum();
+    let moves: usize = step
+        .action
+        .moves()
+        .iter()
+        .map(|moved| moved.partitions.len())
+        .sum();
     let moves = u32::try_from(moves).unwrap_or(u32::MAX);
     if limit < moves {
         objections.insert(Objection::TooManyMoves { moves, limit });
@@ -148,11 +207,15 @@ fn check_move(
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    let (target, is_reordered) = (moved.new_leader, is_permutation(&moved.old_replicas, &moved.new_replicas));
+    let (target, is_reordered) = (
+        moved.new_leader,
+        is_permutation(&moved.old_replicas, &moved.new_replicas),
+    );
     // The request elects the first replica, whatever the plan says.
-    let elects_new_leader =
-        !matches!(action, Action::ReorderAndElect { .. }) || moved.new_replicas.first() == Some(&target);
-    let target_is_unhealthy = context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
+    let elects_new_leader = !matches!(action, Action::ReorderAndElect { .. })
+        || moved.new_replicas.first() == Some(&target);
+    let target_is_unhealthy =
+        context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
     let (mut reassigning, mut unsafe_removals, mut halting) = (Vec::new(), Vec::new(), Vec::new());
     for id in moved.partitions.iter() {
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
@@ -164,12 +227,20 @@ fn check_move(
         }
         let (replicas, leader) = earlier
             .get(&id)
-            .map_or((&partition.replicas, partition.leader), |before| (&before.new_replicas, Some(before.new_leader)));
-        if *replicas != moved.old_replicas || partition.leader_epoch != moved.leader_epoch || leader != moved.leader {
+            .map_or((&partition.replicas, partition.leader), |before| {
+                (&before.new_replicas, Some(before.new_leader))
+            });
+        if *replicas != moved.old_replicas
+            || partition.leader_epoch != moved.leader_epoch
+            || leader != moved.leader
+        {
             objections.insert(Objection::ClusterStateChanged);
         }
         if target_is_unhealthy || !may_lead(target, partition) {
-            objections.insert(Objection::TargetNotInSync { partition: id, target });
+            objections.insert(Objection::TargetNotInSync {
+                partition: id,
+                target,
+            });
         }
         if is_reassigning(&id, partition, context) {
             reassigning.push(id);
@@ -196,25 +267,51 @@ fn check_move(
     }
 }
 
-/// Returns `true` if the settings allow a fast failover, and it can cost the partition only its replica on `failed`.
-fn may_fail_over_fast(failed: BrokerId, id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {
+/// Returns `true` if the settings allow a fast failover, and it can cost the partition only its
+/// replica on `failed`.
+fn may_fail_over_fast(
+    failed: BrokerId,
+    id: &PartitionId,
+    partition: &Partition,
+    context: &GuardContext<'_>,
+) -> bool {
     let snapshot = context.snapshot;
     let is_allowed = match context.policy.act.fast_failover {
         FastFailover::Never => false,
         FastFailover::Tested => snapshot.untested_releases.is_empty(),
         FastFailover::Always => true,
     };
-    let mut others = snapshot.constraints.brokers.iter().filter(|(broker, _)| **broker != failed);
-    let has_no_answer = snapshot.outage(failed).is_some_and(|outage| outage.has_unanswered_failover)
-        || others.any(|(_, record)| record.open_requests.iter().any(|request| request.partitions.contains(id)));
-    let min_isr = snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
-    let has_enough_left = min_isr.is_some_and(|min_isr| usize::from(min_isr) < partition.replicas.len());
-    is_allowed && !has_no_answer && has_enough_left && partition.isr.len() == partition.replicas.len()
+    let mut others = snapshot
+        .constraints
+        .brokers
+        .iter()
+        .filter(|(broker, _)| **broker != failed);
+    let has_no_answer = snapshot
+        .outage(failed)
+        .is_some_and(|outage| outage.has_unanswered_failover)
+        || others.any(|(_, record)| {
+            record
+                .open_requests
+                .iter()
+                .any(|request| request.partitions.contains(id))
+        });
+    let min_isr = snapshot
+        .topology
+        .topics
+        .get(&id.topic)
+        .and_then(|topic| topic.min_isr);
+    let has_enough_left =
+        min_isr.is_some_and(|min_isr| usize::from(min_isr) < partition.replicas.len());
+    is_allowed
+        && !has_no_answer
+        && has_enough_left
+        && partition.isr.len() == partition.replicas.len()
 }
 
 /// Checks the moves of a step just before it is sent.
 ///
-/// Objects only if no partition can be moved any more. The actuator leaves out single partitions and reports them.
+/// Objects only if no partition can be moved any more. The actuator leaves out single partitions
+/// and reports them.
 pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
     let moves = step.action.moves();
     if moves.is_empty() {
@@ -223,9 +320,13 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     let (mut movable, mut reassigning, mut out_of_sync) = (0_usize, Vec::new(), None);
     for moved in moves {
         for id in moved.partitions.iter() {
-            let Some(partition) = context.snapshot.topology.partitions.get(&id) else { continue };
-            // A partition that is already in the new order is fine, because applying a step twice changes nothing.
-            if partition.replicas != moved.old_replicas && partition.replicas != moved.new_replicas {
+            let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+                continue;
+            };
+            // A partition that is already in the new order is fine, because applying a step twice
+            // changes nothing.
+            if partition.replicas != moved.old_replicas && partition.replicas != moved.new_replicas
+            {
                 continue;
             }
             let target = moved.new_leader;
@@ -233,7 +334,10 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
                 check_lists_are_accepted(&id, partition, context, objections);
             }
             let all_in_sync = !step.preconditions.contains(&Precondition::AllInSync)
-                || moved.new_replicas.iter().all(|replica| partition.isr.contains(replica));
+                || moved
+                    .new_replicas
+                    .iter()
+                    .all(|replica| partition.isr.contains(replica));
             if is_reassigning(&id, partition, context) {
                 reassigning.push(id);
             } else if !all_in_sync || !may_lead(target, partition) {
@@ -254,8 +358,8 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
 }
 
-/// Checks that Kafka accepts both lists of a removal from the ISR. If it refused the second one, the broker would no longer
-/// be a replica.
+/// Checks that Kafka accepts both lists of a removal from the ISR. If it refused the second one,
+/// the broker would no longer be a replica.
 fn check_lists_are_accepted(
     id: &PartitionId,
     partition: &Partition,
@@ -274,10 +378,20 @@ fn is_reassigning(id: &PartitionId, partition: &Partition, context: &GuardContex
 
 /// A replica can lead without data loss if it is in the ISR or, if the ISR is empty, in the ELR.
 fn may_lead(broker: BrokerId, partition: &Partition) -> bool {
-    if partition.isr.is_empty() { partition.elr.contains(&broker) } else { partition.isr.contains(&broker) }
+    if partition.isr.is_empty() {
+        partition.elr.contains(&broker)
+    } else {
+        partition.isr.contains(&broker)
+    }
 }
 
 fn is_permutation(old: &[BrokerId], new: &[BrokerId]) -> bool {
-    let once = |broker: &BrokerId, list: &[BrokerId]| list.iter().filter(|other| *other == broker).count() == 1;
-    !old.is_empty() && old.len() == new.len() && old.iter().all(|broker| once(broker, old) && once(broker, new))
+    let once = |broker: &BrokerId, list: &[BrokerId]| {
+        list.iter().filter(|other| *other == broker).count() == 1
+    };
+    !old.is_empty()
+        && old.len() == new.len()
+        && old
+            .iter()
+            .all(|broker| once(broker, old) && once(broker, new))
 }

@@ -1,4 +1,5 @@
-//! The guard's checks of steps that take a broker out of service, and of the steps of requested changes.
+//! The guard's checks of steps that take a broker out of service, and of the steps of requested
+//! changes.
 
 use std::collections::BTreeSet;
 
@@ -10,56 +11,86 @@ use tanist_model::plan::{Action, Step};
 use tanist_model::ruling::Objection;
 use tanist_model::topology::{Partition, PartitionSet};
 
-pub(super) fn check_broker_step(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
+pub(super) fn check_broker_step(
+    step: &Step,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     match &step.action {
-        Action::RemoveFromIsr { broker, .. } => objections.extend(expected_blast_radius_objection(*broker, context)),
+        Action::RemoveFromIsr { broker, .. } => {
+            objections.extend(expected_blast_radius_objection(*broker, context))
+        }
         Action::Unregister { broker } => {
             objections.extend(expected_blast_radius_objection(*broker, context));
             check_unregister(*broker, context, objections);
             check_collateral(*broker, context, objections);
         }
-        Action::Isolate { broker } => {
-            objections.extend(context.mostly_refused(*broker).then_some(Objection::ProcessEnded(*broker)))
-        }
+        Action::Isolate { broker } => objections.extend(
+            context
+                .mostly_refused(*broker)
+                .then_some(Objection::ProcessEnded(*broker)),
+        ),
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
     }
 }
 
-/// Kafka refuses all replica lists that name an unregistered broker. And if the broker is the only in-sync member of a
-/// partition, no other replica can lead it.
+/// Kafka refuses all replica lists that name an unregistered broker. And if the broker is the only
+/// in-sync member of a partition, no other replica can lead it.
 fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
     let topology = &context.snapshot.topology;
-    let left = topology.brokers.keys().filter(|other| **other != broker && context.is_registered(**other)).count();
-    let factor = topology.partitions.values().map(|partition| partition.replicas.len()).max().unwrap_or(0);
+    let left = topology
+        .brokers
+        .keys()
+        .filter(|other| **other != broker && context.is_registered(**other))
+        .count();
+    let factor = topology
+        .partitions
+        .values()
+        .map(|partition| partition.replicas.len())
+        .max()
+        .unwrap_or(0);
     if !context.is_registered(broker) || left < factor {
         objections.insert(Objection::NamesUnregistered(broker));
     }
-    let alone = topology.partitions.iter().filter(|(_, partition)| is_only_member(broker, partition));
+    let alone = topology
+        .partitions
+        .iter()
+        .filter(|(_, partition)| is_only_member(broker, partition));
     let partitions: PartitionSet = alone.map(|(id, _)| *id).collect();
     if !partitions.is_empty() {
         objections.insert(Objection::OnlyMember { broker, partitions });
     }
 }
 
-/// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this broker counts even if the ISR
-/// has members, because it can lead if the ISR is lost.
+/// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this
+/// broker counts even if the ISR has members, because it can lead if the ISR is lost.
 fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
     let only = |set: &BTreeSet<BrokerId>| set.len() == 1 && set.contains(&broker);
     only(&partition.elr) || (only(&partition.isr) && partition.elr.is_empty())
 }
 
-/// Objects if partitions would become unavailable or fall below the minimum ISR, although Kafka alone would not cause
-/// that. If the minimum ISR is unknown, all replicas are required.
+/// Objects if partitions would become unavailable or fall below the minimum ISR, although Kafka
+/// alone would not cause that. If the minimum ISR is unknown, all replicas are required.
 fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
-    let (mut unavailable, mut under_min_isr): (Vec<PartitionId>, Vec<PartitionId>) = (Vec::new(), Vec::new());
+    let (mut unavailable, mut under_min_isr): (Vec<PartitionId>, Vec<PartitionId>) =
+        (Vec::new(), Vec::new());
     let unreachable = context.votes_needed() <= context.unreachable_votes(broker);
     for (id, partition) in &context.snapshot.topology.partitions {
         if !partition.isr.contains(&broker) {
             continue;
         }
-        let is_available = partition.leader.is_some_and(|leader| leader != broker || !unreachable);
-        let configured = context.snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
-        let min_isr = configured.map_or(partition.replicas.len(), |min| usize::from(min).min(partition.replicas.len()));
+        let is_available = partition
+            .leader
+            .is_some_and(|leader| leader != broker || !unreachable);
+        let configured = context
+            .snapshot
+            .topology
+            .topics
+            .get(&id.topic)
+            .and_then(|topic| topic.min_isr);
+        let min_isr = configured.map_or(partition.replicas.len(), |min| {
+            usize::from(min).min(partition.replicas.len())
+        });
         let (in_sync, left) = (partition.isr.len(), partition.isr.len() - 1);
         if is_available && left == 0 {
             unavailable.push(*id);
@@ -72,14 +103,24 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
 }
 
 /// Checks the new replicas of a step before it is committed and again before it is sent.
-pub(super) fn check_change_step(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
-    let Action::Change(change) = &step.action else { return };
+pub(super) fn check_change_step(
+    step: &Step,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let Action::Change(change) = &step.action else {
+        return;
+    };
     let named: BTreeSet<BrokerId> = match change {
         ChangeStep::Reassign { partitions } => {
             check_reassignments(partitions, context, objections);
-            partitions.iter().flat_map(|change| change.to.iter().copied()).collect()
+            partitions
+                .iter()
+                .flat_map(|change| change.to.iter().copied())
+                .collect()
         }
-        ChangeStep::AddPartitions { replicas, .. } | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => {
+        ChangeStep::AddPartitions { replicas, .. }
+        | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => {
             replicas.iter().flatten().copied().collect()
         }
         ChangeStep::CancelReassignments { .. }
@@ -90,9 +131,14 @@ pub(super) fn check_change_step(step: &Step, context: &GuardContext<'_>, objecti
     check_named_brokers(&named, context, objections);
 }
 
-fn check_reassignments(partitions: &[ReplicaChange], context: &GuardContext<'_>, objections: &mut Objections) {
+fn check_reassignments(
+    partitions: &[ReplicaChange],
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
     let topology = &context.snapshot.topology;
-    let (mut reassigning, mut too_few): (Vec<PartitionId>, Vec<PartitionId>) = (Vec::new(), Vec::new());
+    let (mut reassigning, mut too_few): (Vec<PartitionId>, Vec<PartitionId>) =
+        (Vec::new(), Vec::new());
     for change in partitions {
         let id = change.partition;
         let Some(partition) = topology.partitions.get(&id) else {
@@ -104,7 +150,9 @@ fn check_reassignments(partitions: &[ReplicaChange], context: &GuardContext<'_>,
         } else if partition.replicas != change.from && partition.replicas != change.to {
             objections.insert(Objection::ClusterStateChanged);
         }
-        let min_isr = partition.min_isr(topology.topics.get(&id.topic)).unwrap_or(1);
+        let min_isr = partition
+            .min_isr(topology.topics.get(&id.topic))
+            .unwrap_or(1);
         let different: BTreeSet<&BrokerId> = change.to.iter().collect();
         if different.len() < change.to.len() || different.len() < min_isr {
             too_few.push(id);

@@ -20,13 +20,22 @@ use tanist_model::topology::PartitionSet;
 fn first_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
     let (snapshot, policy) = parse(fixture);
     let finding = detect(&snapshot, &policy).remove(0);
-    (plan_for(&finding, &snapshot, &policy).expect("a plan"), finding, snapshot, policy)
+    (
+        plan_for(&finding, &snapshot, &policy).expect("a plan"),
+        finding,
+        snapshot,
+        policy,
+    )
 }
 
 /// Makes a plan that the guard allows.
 fn allowed_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
     let (plan, finding, snapshot, policy) = first_plan(fixture);
-    assert_eq!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::Allowed, "allowed without the change");
+    assert_eq!(
+        guard(&plan, Some(&finding), &snapshot, &policy),
+        GuardRuling::Allowed,
+        "allowed without the change"
+    );
     (plan, finding, snapshot, policy)
 }
 
@@ -61,11 +70,17 @@ fn cut_off_from_clients() -> String {
 
 #[test]
 fn no_majority() {
-    assert_eq!(names(&objections(&refused(""), "n2 sees b1 reachable 60s\n")), ["NoMajority"]);
+    assert_eq!(
+        names(&objections(&refused(""), "n2 sees b1 reachable 60s\n")),
+        ["NoMajority"]
+    );
     // One node contradicts, because it got an answer to a request that it sent after the failure.
     assert_eq!(
         objections(&refused(""), "n3 sees b1 reachable 60s sent 10ms\n"),
-        [Objection::NoMajority { votes: 1, needed: 2 }]
+        [Objection::NoMajority {
+            votes: 1,
+            needed: 2
+        }]
     );
 }
 
@@ -78,33 +93,62 @@ fn vote_of_a_single_node_counts_only_in_mode_observe() {
     for mode in [Mode::Approve, Mode::Auto] {
         policy.mode = mode;
         let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
-        assert!(objections.contains(&Objection::NoMajority { votes: 1, needed: 2 }), "{objections:?}");
+        assert!(
+            objections.contains(&Objection::NoMajority {
+                votes: 1,
+                needed: 2
+            }),
+            "{objections:?}"
+        );
     }
     policy.mode = Mode::Observe;
-    assert!(!matches!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::Held(_)));
+    assert!(!matches!(
+        guard(&plan, Some(&finding), &snapshot, &policy),
+        GuardRuling::Held(_)
+    ));
 }
 
 #[test]
 fn controller_unreachable() {
-    assert_eq!(names(&objections(&refused(""), "n1 no-controller\n")), ["ControllerUnreachable"]);
-    assert_eq!(names(&objections(&refused(""), "n2 no-controller\n")), [""; 0]);
+    assert_eq!(
+        names(&objections(&refused(""), "n1 no-controller\n")),
+        ["ControllerUnreachable"]
+    );
+    assert_eq!(
+        names(&objections(&refused(""), "n2 no-controller\n")),
+        [""; 0]
+    );
 }
 
 #[test]
 fn stale_snapshot() {
-    assert_eq!(names(&objections(&refused(""), "topology-age 6s\n")), ["StaleSnapshot"]);
-    assert_eq!(names(&objections(&refused(""), "topology-age 5s\n")), [""; 0]);
+    assert_eq!(
+        names(&objections(&refused(""), "topology-age 6s\n")),
+        ["StaleSnapshot"]
+    );
+    assert_eq!(
+        names(&objections(&refused(""), "topology-age 5s\n")),
+        [""; 0]
+    );
 }
 
 #[test]
 fn reassignment_in_progress() {
     let objections = objections(&refused(""), "reassigning p2\n");
-    assert_eq!(objections, [Objection::ReassignmentInProgress([partition(2)].into_iter().collect())]);
+    assert_eq!(
+        objections,
+        [Objection::ReassignmentInProgress(
+            [partition(2)].into_iter().collect()
+        )]
+    );
 }
 
 #[test]
 fn maintenance() {
-    assert_eq!(objections(&refused(""), "maintenance b1\n"), [Objection::Maintenance(BrokerId(1))]);
+    assert_eq!(
+        objections(&refused(""), "maintenance b1\n"),
+        [Objection::Maintenance(BrokerId(1))]
+    );
     let target_objections = objections(&refused(""), "maintenance b2\n");
     assert_eq!(target_objections, [Objection::Maintenance(BrokerId(2))]);
 }
@@ -118,26 +162,52 @@ fn paused() {
 fn blast_radius() {
     let second = "n1 sees b2 timed-out 2s\nn3 sees b2 timed-out 2s\n";
     let objections = objections(&refused(""), second);
-    assert!(names(&objections).contains(&"BlastRadius"), "{objections:?}");
+    assert!(
+        names(&objections).contains(&"BlastRadius"),
+        "{objections:?}"
+    );
     // Two of six brokers may be unreachable if they are in the same rack.
     let six = refused("broker b4\nbroker b5\nbroker b6\n").replace(" rack b", " rack a");
     let second_of_six = "n1 sees b6 timed-out 2s\nn3 sees b6 timed-out 2s\n";
-    assert_eq!(names(&super::tests::objections(&six, second_of_six)), [""; 0]);
+    assert_eq!(
+        names(&super::tests::objections(&six, second_of_six)),
+        [""; 0]
+    );
     let other_rack = six.replace("broker b6", "broker b6 rack c");
-    assert_eq!(names(&super::tests::objections(&other_rack, second_of_six)), ["BlastRadius"]);
-    assert_eq!(names(&super::tests::objections(&other_rack, &format!("{second_of_six}maintenance b6\n"))), [""; 0]);
+    assert_eq!(
+        names(&super::tests::objections(&other_rack, second_of_six)),
+        ["BlastRadius"]
+    );
+    assert_eq!(
+        names(&super::tests::objections(
+            &other_rack,
+            &format!("{second_of_six}maintenance b6\n")
+        )),
+        [""; 0]
+    );
 }
 
 #[test]
 fn client_traffic() {
     assert_eq!(
         objections(&cut_off_from_clients(), "n2 progress b1 3\n"),
-        [Objection::ClientTraffic { active_partitions: 3 }]
+        [Objection::ClientTraffic {
+            active_partitions: 3
+        }]
     );
-    assert_eq!(names(&objections(&cut_off_from_clients(), "n2 progress b1 0\n")), [""; 0]);
-    assert_eq!(names(&objections(&refused(""), "n2 progress b1 3\n")), [""; 0]);
+    assert_eq!(
+        names(&objections(&cut_off_from_clients(), "n2 progress b1 0\n")),
+        [""; 0]
+    );
+    assert_eq!(
+        names(&objections(&refused(""), "n2 progress b1 3\n")),
+        [""; 0]
+    );
     let silent = refused("").replace("refused", "timed-out");
-    assert_eq!(names(&objections(&silent, "n2 progress b1 3\n")), ["ClientTraffic"]);
+    assert_eq!(
+        names(&objections(&silent, "n2 progress b1 3\n")),
+        ["ClientTraffic"]
+    );
 }
 
 #[test]
@@ -145,28 +215,50 @@ fn target_not_in_sync() {
     let shrunk = objections(&refused(""), "p4 led b1 of 1,2,3 isr 1 min 2\n");
     assert_eq!(names(&shrunk), ["TargetNotInSync", "MayLoseReplicas"]);
     let elr = objections(&refused(""), "p4 led b1 of 1,2,3 isr - elr 2,3 min 2\n");
-    assert_eq!(names(&elr), ["MayLoseReplicas"], "an ELR member may lead if the ISR is empty");
+    assert_eq!(
+        names(&elr),
+        ["MayLoseReplicas"],
+        "an ELR member may lead if the ISR is empty"
+    );
 }
 
 #[test]
 fn not_a_permutation() {
-    let objections = objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| to[1] = BrokerId(9)));
-    assert!(names(&objections).contains(&"NotAPermutation"), "{objections:?}");
-    let fewer = objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| to.truncate(2)));
+    let objections = objections_to_changed_plan(&refused(""), |plan| {
+        edit_move(plan, |to| to[1] = BrokerId(9))
+    });
+    assert!(
+        names(&objections).contains(&"NotAPermutation"),
+        "{objections:?}"
+    );
+    let fewer =
+        objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| to.truncate(2)));
     assert!(names(&fewer).contains(&"NotAPermutation"), "{fewer:?}");
 }
 
 #[test]
 fn may_halt_controllers() {
     let new = "unknown-dirs b1\nunknown-dirs b2\nunknown-dirs b3\n";
-    let (some, others): (PartitionSet, PartitionSet) =
-        ((0..=2).map(partition).collect(), (3..=5).map(partition).collect());
-    assert_eq!(objections(&refused(""), new), [some, others].map(Objection::MayHaltControllers));
-    assert_eq!(names(&objections(&refused(""), "unknown-dirs b1\nunknown-dirs b2\n")), ["MayHaltControllers"; 2]);
+    let (some, others): (PartitionSet, PartitionSet) = (
+        (0..=2).map(partition).collect(),
+        (3..=5).map(partition).collect(),
+    );
+    assert_eq!(
+        objections(&refused(""), new),
+        [some, others].map(Objection::MayHaltControllers)
+    );
+    assert_eq!(
+        names(&objections(
+            &refused(""),
+            "unknown-dirs b1\nunknown-dirs b2\n"
+        )),
+        ["MayHaltControllers"; 2]
+    );
     assert_eq!(objections(&refused(""), "unknown-dirs b1\n"), []);
     // Two replicas trade places, and the third one stays where it is.
-    let traded =
-        objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| *to = [3, 2, 1].map(BrokerId).to_vec()));
+    let traded = objections_to_changed_plan(&refused(""), |plan| {
+        edit_move(plan, |to| *to = [3, 2, 1].map(BrokerId).to_vec())
+    });
     assert!(names(&traded).contains(&"MayHaltControllers"), "{traded:?}");
 }
 
@@ -175,7 +267,9 @@ fn may_lose_replicas() {
     let followed = refused("p8 led b2 of 2,1,3 isr 1,2,3 min 2\n");
     assert_eq!(
         objections(&followed, "p8 led b2 of 2,1,3 isr 1,2 min 2\n"),
-        [Objection::MayLoseReplicas([partition(8)].into_iter().collect())]
+        [Objection::MayLoseReplicas(
+            [partition(8)].into_iter().collect()
+        )]
     );
     for change in [
         "p0 led b1 of 1,2,3 isr 1,2,3 min 3\n",
@@ -183,18 +277,39 @@ fn may_lose_replicas() {
         "untested-release\n",
         "incident b2 inc-1 broker_crashed acted\nopen-request b2 p0 b3\n",
     ] {
-        assert!(names(&objections(&refused(""), change)).contains(&"MayLoseReplicas"), "{change}");
+        assert!(
+            names(&objections(&refused(""), change)).contains(&"MayLoseReplicas"),
+            "{change}"
+        );
     }
-    assert_eq!(objections(&refused(""), "untested-release\npolicy fast-failover always\n"), []);
+    assert_eq!(
+        objections(
+            &refused(""),
+            "untested-release\npolicy fast-failover always\n"
+        ),
+        []
+    );
 }
 
 /// The objections to a reassignment of p9 from b2 and b3 to these brokers.
 fn objections_to_reassignment(extra: &str, to: &[i32]) -> Vec<Objection> {
-    objections_to_changed_plan(&refused(&format!("broker b4\np9 led b2 of 2,3 isr 2,3\n{extra}")), |plan| {
-        let (from, to) = (vec![BrokerId(2), BrokerId(3)], to.iter().copied().map(BrokerId).collect());
-        let change = ReplicaChange { partition: partition(9), from, to };
-        plan.steps[0].action = Action::Change(ChangeStep::Reassign { partitions: vec![change] });
-    })
+    objections_to_changed_plan(
+        &refused(&format!("broker b4\np9 led b2 of 2,3 isr 2,3\n{extra}")),
+        |plan| {
+            let (from, to) = (
+                vec![BrokerId(2), BrokerId(3)],
+                to.iter().copied().map(BrokerId).collect(),
+            );
+            let change = ReplicaChange {
+                partition: partition(9),
+                from,
+                to,
+            };
+            plan.steps[0].action = Action::Change(ChangeStep::Reassign {
+                partitions: vec![change],
+            });
+        },
+    )
 }
 
 #[test]
@@ -205,27 +320,44 @@ fn min_isr() {
 
 #[test]
 fn open_request() {
-    let open = |range: &str| format!("incident b1 inc-1 broker_crashed acted\nopen-request b1 {range} b3\n");
+    let open = |range: &str| {
+        format!("incident b1 inc-1 broker_crashed acted\nopen-request b1 {range} b3\n")
+    };
     assert!(names(&objections_to_reassignment(&open("p9"), &[2, 4])).contains(&"OpenRequest"));
     assert!(!names(&objections_to_reassignment(&open("p0"), &[2, 4])).contains(&"OpenRequest"));
-    assert_eq!(names(&objections_to_unregistration(&open("p0"))), ["OpenRequest"]);
+    assert_eq!(
+        names(&objections_to_unregistration(&open("p0"))),
+        ["OpenRequest"]
+    );
     assert_eq!(objections_to_unregistration(&open("p9")), []);
-    assert_eq!(objections(&refused(""), &open("p0..p5")), [], "a failover does not wait");
+    assert_eq!(
+        objections(&refused(""), &open("p0..p5")),
+        [],
+        "a failover does not wait"
+    );
 }
 
 #[test]
 fn single_replica_can_move_although_min_isr_is_two() {
     let objections = objections_to_changed_plan(&refused("p9 led b2 of 2 isr 2\n"), |plan| {
-        let change = ReplicaChange { partition: partition(9), from: vec![BrokerId(2)], to: vec![BrokerId(3)] };
-        plan.steps[0].action = Action::Change(ChangeStep::Reassign { partitions: vec![change] });
+        let change = ReplicaChange {
+            partition: partition(9),
+            from: vec![BrokerId(2)],
+            to: vec![BrokerId(3)],
+        };
+        plan.steps[0].action = Action::Change(ChangeStep::Reassign {
+            partitions: vec![change],
+        });
     });
     assert!(!names(&objections).contains(&"MinIsr"), "{objections:?}");
 }
 
 #[test]
 fn collateral() {
-    // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica is on b1.
-    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica
+    // is on b1.
+    let alone = format!("{}broker b4\n", cut_off_from_clients())
+        .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let back = "n2 sees b1 reachable 60s\np7 led b1 of 1 isr 1\n";
     let (plan, finding, ..) = first_plan(&alone);
     let (snapshot, policy) = parse(&format!("{alone}{back}"));
@@ -238,7 +370,10 @@ fn names_unregistered() {
     let unregistered = objections(&refused(""), "broker b3 rack c unregistered\n");
     assert_eq!(unregistered, [Objection::NamesUnregistered(BrokerId(3))]);
     // Without b4, only two brokers would remain for three replicas.
-    assert_eq!(objections_to_unregistration("broker b4 unregistered\n"), [Objection::NamesUnregistered(BrokerId(1))]);
+    assert_eq!(
+        objections_to_unregistration("broker b4 unregistered\n"),
+        [Objection::NamesUnregistered(BrokerId(1))]
+    );
 }
 
 #[test]
@@ -252,7 +387,10 @@ fn names_cordoned() {
 
 #[test]
 fn single_metadata_source() {
-    assert_eq!(objections(&refused(""), "single-source\n"), [Objection::SingleMetadataSource(BrokerId(2))]);
+    assert_eq!(
+        objections(&refused(""), "single-source\n"),
+        [Objection::SingleMetadataSource(BrokerId(2))]
+    );
     // No other broker could be asked.
     let alone = "single-source\nn1 sees b3 late 10ms\nn2 sees b3 late 10ms\n";
     assert!(!names(&objections(&refused(""), alone)).contains(&"SingleMetadataSource"));
@@ -261,37 +399,78 @@ fn single_metadata_source() {
 #[test]
 fn only_member() {
     let partitions = [partition(7)].into_iter().collect();
-    let only = [Objection::OnlyMember { broker: BrokerId(1), partitions }];
-    assert_eq!(objections_to_unregistration("p7 led b1 of 1,2 isr 1\n"), only);
-    assert_eq!(objections_to_unregistration("p7 led none of 1,2 isr - elr 1\n"), only);
-    assert_eq!(objections_to_unregistration("p7 led b2 of 1,2 isr 2 elr 1\n"), only);
-    assert_eq!(objections_to_unregistration("p7 led b2 of 1,2,3 isr 2 elr 1,3\n"), []);
+    let only = [Objection::OnlyMember {
+        broker: BrokerId(1),
+        partitions,
+    }];
+    assert_eq!(
+        objections_to_unregistration("p7 led b1 of 1,2 isr 1\n"),
+        only
+    );
+    assert_eq!(
+        objections_to_unregistration("p7 led none of 1,2 isr - elr 1\n"),
+        only
+    );
+    assert_eq!(
+        objections_to_unregistration("p7 led b2 of 1,2 isr 2 elr 1\n"),
+        only
+    );
+    assert_eq!(
+        objections_to_unregistration("p7 led b2 of 1,2,3 isr 2 elr 1,3\n"),
+        []
+    );
 }
 
-/// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is added to the fixture.
+/// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is
+/// added to the fixture.
 fn objections_to_unregistration(change: &str) -> Vec<Objection> {
-    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let alone = format!("{}broker b4\n", cut_off_from_clients())
+        .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let (plan, finding, snapshot, policy) = first_plan(&alone);
-    assert!(matches!(plan.steps[0].action, Action::Unregister { .. }), "{plan:?}");
-    assert!(matches!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::NeedsApproval { .. }));
+    assert!(
+        matches!(plan.steps[0].action, Action::Unregister { .. }),
+        "{plan:?}"
+    );
+    assert!(matches!(
+        guard(&plan, Some(&finding), &snapshot, &policy),
+        GuardRuling::NeedsApproval { .. }
+    ));
     let (snapshot, policy) = parse(&format!("{alone}{change}"));
     held(guard(&plan, Some(&finding), &snapshot, &policy))
 }
 
-/// Returns the ruling about the isolation of b1, which hangs and leads nothing, if `change` is added to the fixture.
+/// Returns the ruling about the isolation of b1, which hangs and leads nothing, if `change` is
+/// added to the fixture.
 fn isolation_ruling(change: &str) -> GuardRuling {
-    let votes: String =
-        (1..=3).map(|node| format!("n{node} sees b1 timed-out 20s\nn{node} metadata b1 lagging 40\n")).collect();
-    let hung = format!("{}p0..p5 led b2 of 2,3,1 isr 2,3 min 2\n{votes}isolate 10s 1,2,3\n", refused(""));
+    let votes: String = (1..=3)
+        .map(|node| format!("n{node} sees b1 timed-out 20s\nn{node} metadata b1 lagging 40\n"))
+        .collect();
+    let hung = format!(
+        "{}p0..p5 led b2 of 2,3,1 isr 2,3 min 2\n{votes}isolate 10s 1,2,3\n",
+        refused("")
+    );
     let (snapshot, policy) = parse(&format!("{hung}{change}"));
-    let origin = Origin::Isolation { broker: BrokerId(1), by: Person("alice".to_owned()) };
-    guard(&plan_isolation(origin, BrokerId(1), Vec::new()), None, &snapshot, &policy)
+    let origin = Origin::Isolation {
+        broker: BrokerId(1),
+        by: Person("alice".to_owned()),
+    };
+    guard(
+        &plan_isolation(origin, BrokerId(1), Vec::new()),
+        None,
+        &snapshot,
+        &policy,
+    )
 }
 
 #[test]
 fn process_ended() {
-    let refuses: String = (1..=3).map(|node| format!("n{node} sees b1 refused 1s\n")).collect();
-    assert_eq!(held(isolation_ruling(&refuses)), [Objection::ProcessEnded(BrokerId(1))]);
+    let refuses: String = (1..=3)
+        .map(|node| format!("n{node} sees b1 refused 1s\n"))
+        .collect();
+    assert_eq!(
+        held(isolation_ruling(&refuses)),
+        [Objection::ProcessEnded(BrokerId(1))]
+    );
 }
 
 #[test]
@@ -306,11 +485,18 @@ fn isolation_needs_a_person_if_it_can_do_harm() {
         "isolate 30s 1,2,3",
         "p7 led b2 of 1,2 isr 1,2",
     ] {
-        assert!(matches!(isolation_ruling(&format!("{harmful}\n")), GuardRuling::NeedsApproval { .. }), "{harmful}");
+        assert!(
+            matches!(
+                isolation_ruling(&format!("{harmful}\n")),
+                GuardRuling::NeedsApproval { .. }
+            ),
+            "{harmful}"
+        );
     }
 }
 
-/// Returns the test that causes the objection, so that a new objection does not compile without a test.
+/// Returns the test that causes the objection, so that a new objection does not compile without a
+/// test.
 fn test_of(objection: &Objection) -> fn() {
     match objection {
         Objection::NoMajority { .. } => no_majority,
@@ -349,22 +535,35 @@ fn every_objection_has_a_test() {
 
 #[test]
 fn suspected_leader_is_refused_if_another_can_lead() {
-    assert_eq!(objections(&refused(""), "suspected b2\n"), [Objection::Suspected(BrokerId(2))]);
+    assert_eq!(
+        objections(&refused(""), "suspected b2\n"),
+        [Objection::Suspected(BrokerId(2))]
+    );
     assert_eq!(objections(&refused(""), "suspected b2\nsuspected b3\n"), []);
 }
 
 #[test]
 fn unknown_client_traffic_does_not_count_as_none() {
     let (plan, finding, mut snapshot, policy) = allowed_plan(&cut_off_from_clients());
-    for seen in snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+    for seen in snapshot
+        .reports
+        .values_mut()
+        .flat_map(|received| received.report.brokers.values_mut())
+    {
         seen.client_traffic = ClientTraffic::Unknown;
     }
-    assert_eq!(held(guard(&plan, Some(&finding), &snapshot, &policy)), [Objection::ClientTrafficUnknown]);
+    assert_eq!(
+        held(guard(&plan, Some(&finding), &snapshot, &policy)),
+        [Objection::ClientTrafficUnknown]
+    );
 }
 
 #[test]
 fn too_many_moves() {
-    assert_eq!(objections(&refused(""), "policy request-max 5\n"), [Objection::TooManyMoves { moves: 6, limit: 5 }]);
+    assert_eq!(
+        objections(&refused(""), "policy request-max 5\n"),
+        [Objection::TooManyMoves { moves: 6, limit: 5 }]
+    );
 }
 
 #[test]
@@ -373,26 +572,50 @@ fn at_risk() {
     let grows = |records: u64| format!("{offsets}grows p0..p5 {records} 0\n");
     let partitions = (0..=5).map(partition).collect();
     // Each of the six partitions gains 499 records a second.
-    let held = Objection::AtRisk { partitions, records: Some(60_000), limit: 59_880 };
+    let held = Objection::AtRisk {
+        partitions,
+        records: Some(60_000),
+        limit: 59_880,
+    };
     assert_eq!(objections(&cut_off_from_clients(), &grows(499)), [held]);
     assert_eq!(objections(&cut_off_from_clients(), &grows(500)), []);
-    assert_eq!(names(&objections(&cut_off_from_clients(), offsets)), ["AtRisk"], "the traffic is unknown");
+    assert_eq!(
+        names(&objections(&cut_off_from_clients(), offsets)),
+        ["AtRisk"],
+        "the traffic is unknown"
+    );
     // If the leader is dead, the records are lost in any case.
     assert_eq!(objections(&refused(""), offsets), []);
 }
 
 #[test]
 fn plan_in_flight() {
-    assert_eq!(objections(&refused(""), "in-flight inc-3\n"), [Objection::PlanInFlight(IncidentId(3))]);
+    assert_eq!(
+        objections(&refused(""), "in-flight inc-3\n"),
+        [Objection::PlanInFlight(IncidentId(3))]
+    );
 }
 
 #[test]
 fn cluster_state_changed() {
-    assert_eq!(objections(&refused(""), "p4 led b2 of 1,2,3 isr 1,2,3 min 2 e 8\n"), [Objection::ClusterStateChanged]);
-    assert_eq!(objections(&refused(""), "p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"), [Objection::ClusterStateChanged]);
-    assert_eq!(objections_to_changed_plan(&refused(""), |plan| plan.steps.clear()), [Objection::ClusterStateChanged]);
+    assert_eq!(
+        objections(&refused(""), "p4 led b2 of 1,2,3 isr 1,2,3 min 2 e 8\n"),
+        [Objection::ClusterStateChanged]
+    );
+    assert_eq!(
+        objections(&refused(""), "p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"),
+        [Objection::ClusterStateChanged]
+    );
+    assert_eq!(
+        objections_to_changed_plan(&refused(""), |plan| plan.steps.clear()),
+        [Objection::ClusterStateChanged]
+    );
     let (plan, _, snapshot, policy) = allowed_plan(&refused(""));
-    assert_eq!(held(guard(&plan, None, &snapshot, &policy)), [Objection::ClusterStateChanged], "there is no finding");
+    assert_eq!(
+        held(guard(&plan, None, &snapshot, &policy)),
+        [Objection::ClusterStateChanged],
+        "there is no finding"
+    );
 }
 
 #[test]
@@ -406,8 +629,10 @@ fn mode_and_risk_decide_who_must_approve() {
     assert_eq!(ruling(&refused("policy observe\n"), None), "Allowed");
     expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s }"]
         .assert_eq(&ruling(&refused("policy approve\n"), None));
-    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
-    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s }"].assert_eq(&ruling(&alone, None));
+    let alone = format!("{}broker b4\n", cut_off_from_clients())
+        .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s }"]
+        .assert_eq(&ruling(&alone, None));
     expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s }"]
         .assert_eq(&ruling(&refused(""), Some(Risk::DataLoss)));
 }
@@ -421,19 +646,41 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
         leader: Some(BrokerId(1)),
     }];
     let (snapshot, policy) = parse(fixture);
-    let plan = plan_failback(BrokerId(1), IncidentId(5), &undo, &snapshot, &policy).expect("a plan");
+    let plan =
+        plan_failback(BrokerId(1), IncidentId(5), &undo, &snapshot, &policy).expect("a plan");
     assert_eq!(guard(&plan, None, &snapshot, &policy), GuardRuling::Allowed);
     let change = |change: &str| {
         let (snapshot, policy) = parse(&format!("{fixture}{change}"));
         held(guard(&plan, None, &snapshot, &policy))
     };
-    assert_eq!(change("n1 sees b1 recovering 3s\nn2 sees b1 recovering 3s\n"), [Objection::ClusterStateChanged]);
-    assert_eq!(change("policy batch 4\n"), [Objection::TooManyMoves { moves: 5, limit: 4 }]);
+    assert_eq!(
+        change("n1 sees b1 recovering 3s\nn2 sees b1 recovering 3s\n"),
+        [Objection::ClusterStateChanged]
+    );
+    assert_eq!(
+        change("policy batch 4\n"),
+        [Objection::TooManyMoves { moves: 5, limit: 4 }]
+    );
     assert_eq!(names(&change("maintenance b1\n")), ["Maintenance"]);
-    assert_eq!(names(&change("incident b1 inc-5 broker_crashed acted\nopen-request b1 p0 b3\n")), ["OpenRequest"]);
-    assert_eq!(names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")), ["AtRisk"]);
-    assert_eq!(names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")), [""; 0]);
-    assert_eq!(names(&change("ends p3 2=1000 3=1000\n")), ["AtRisk"], "the log end offset of b1 is unknown");
+    assert_eq!(
+        names(&change(
+            "incident b1 inc-5 broker_crashed acted\nopen-request b1 p0 b3\n"
+        )),
+        ["OpenRequest"]
+    );
+    assert_eq!(
+        names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")),
+        ["AtRisk"]
+    );
+    assert_eq!(
+        names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")),
+        [""; 0]
+    );
+    assert_eq!(
+        names(&change("ends p3 2=1000 3=1000\n")),
+        ["AtRisk"],
+        "the log end offset of b1 is unknown"
+    );
 }
 
 fn edit_move(plan: &mut Plan, edit: impl FnOnce(&mut Vec<BrokerId>)) {
@@ -454,9 +701,13 @@ fn recheck_step(fixture: &str, change: &str) -> Vec<Objection> {
 fn removal_is_checked_again_before_it_is_sent() {
     let own = "in-flight inc-9\n";
     assert_eq!(recheck_step(&refused(""), own), []);
-    let objection_names = |change: &str| names(&recheck_step(&refused(""), &format!("{own}{change}")));
+    let objection_names =
+        |change: &str| names(&recheck_step(&refused(""), &format!("{own}{change}")));
     assert_eq!(objection_names("paused\n"), ["Paused"]);
-    assert_eq!(objection_names("n1 no-controller\n"), ["ControllerUnreachable"]);
+    assert_eq!(
+        objection_names("n1 no-controller\n"),
+        ["ControllerUnreachable"]
+    );
     assert_eq!(objection_names("maintenance b1\n"), ["Maintenance"]);
     let split = objection_names("n2 sees b1 recovering 10ms sent 5ms\n");
     assert!(split.contains(&"NoMajority"), "{split:?}");
@@ -465,10 +716,22 @@ fn removal_is_checked_again_before_it_is_sent() {
 #[test]
 fn step_is_sent_if_at_least_one_partition_can_still_move() {
     let step = refused("");
-    assert_eq!(recheck_step(&step, "p0..p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"), []);
-    assert_eq!(recheck_step(&step, "p0..p5 led b1 of 3,2,1 isr 1,2,3 min 2\n"), [Objection::ClusterStateChanged]);
-    assert_eq!(names(&recheck_step(&step, "p0..p5 led b1 of 1,2,3 isr 1 min 2\n")), ["TargetNotInSync"]);
-    assert_eq!(names(&recheck_step(&step, "reassigning p0..p5\n")), ["ReassignmentInProgress"]);
+    assert_eq!(
+        recheck_step(&step, "p0..p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"),
+        []
+    );
+    assert_eq!(
+        recheck_step(&step, "p0..p5 led b1 of 3,2,1 isr 1,2,3 min 2\n"),
+        [Objection::ClusterStateChanged]
+    );
+    assert_eq!(
+        names(&recheck_step(&step, "p0..p5 led b1 of 1,2,3 isr 1 min 2\n")),
+        ["TargetNotInSync"]
+    );
+    assert_eq!(
+        names(&recheck_step(&step, "reassigning p0..p5\n")),
+        ["ReassignmentInProgress"]
+    );
 }
 
 #[test]
@@ -478,7 +741,10 @@ fn long_fenced_broker_does_not_count_towards_the_blast_radius() {
     let held = |change: String| names(&objections(&refused(""), &change)).contains(&"BlastRadius");
     assert!(!held(format!("{fenced}{b2_refused}")));
     assert!(held(b2_refused.to_owned()), "Kafka has not fenced it");
-    assert!(held(format!("{fenced}{}", b2_refused.replace("31s", "29s"))), "both may have failed together");
+    assert!(
+        held(format!("{fenced}{}", b2_refused.replace("31s", "29s"))),
+        "both may have failed together"
+    );
     assert!(
         held(format!("{fenced}{}", b2_refused.replacen("31s", "1s", 1))),
         "only one node has seen it for long enough"
@@ -487,10 +753,14 @@ fn long_fenced_broker_does_not_count_towards_the_blast_radius() {
 
 #[test]
 fn lagging_broker_must_not_become_leader() {
-    let two_nodes_see_lag = "n1 metadata b2 lagging 4 records 0\nn2 metadata b2 lagging 4 records 0\n";
+    let two_nodes_see_lag =
+        "n1 metadata b2 lagging 4 records 0\nn2 metadata b2 lagging 4 records 0\n";
     assert!(names(&objections(&refused(""), two_nodes_see_lag)).contains(&"TargetNotInSync"));
     assert_eq!(
-        names(&objections(&refused(""), "n1 metadata b2 lagging 4 records 0\n")),
+        names(&objections(
+            &refused(""),
+            "n1 metadata b2 lagging 4 records 0\n"
+        )),
         [""; 0],
         "only one node sees the lag"
     );
@@ -498,12 +768,23 @@ fn lagging_broker_must_not_become_leader() {
 
 #[test]
 fn broker_is_not_removed_while_another_one_may_have_failed() {
-    let b2_may_have_failed = "n1 metadata b2 lagging 1 records 0\nn1 sees b2 reachable 9s sent 500ms\nn2 sees b2 reachable 9s sent 500ms\n\
-        n3 sees b2 reachable 9s sent 500ms\n";
-    let held = |fixture: &str, change: &str| names(&objections(fixture, change)).contains(&"BlastRadius");
+    let b2_may_have_failed = "n1 metadata b2 lagging 1 records 0\n\
+                              n1 sees b2 reachable 9s sent 500ms\n\
+                              n2 sees b2 reachable 9s sent 500ms\n\
+                              n3 sees b2 reachable 9s sent 500ms\n";
+    let held =
+        |fixture: &str, change: &str| names(&objections(fixture, change)).contains(&"BlastRadius");
     let crash = crashed("");
     assert!(held(&crash, b2_may_have_failed));
-    assert!(!held(&crash, &b2_may_have_failed.replacen("500ms", "100ms", 1)), "b2 has answered since");
-    let long_ago = crash.replace("400ms", "6s").replace("late 100ms", "late 100ms sent 9s");
-    assert!(!held(&long_ago, &b2_may_have_failed.replace("500ms", "7s")), "b2 would count as unreachable by now");
+    assert!(
+        !held(&crash, &b2_may_have_failed.replacen("500ms", "100ms", 1)),
+        "b2 has answered since"
+    );
+    let long_ago = crash
+        .replace("400ms", "6s")
+        .replace("late 100ms", "late 100ms sent 9s");
+    assert!(
+        !held(&long_ago, &b2_may_have_failed.replace("500ms", "7s")),
+        "b2 would count as unreachable by now"
+    );
 }

@@ -37,8 +37,15 @@ pub(super) struct LeaderChoices<'a> {
     pub(super) choices: Vec<LeaderChoice>,
 }
 
-pub(super) fn led_by(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = (&PartitionId, &Partition)> {
-    snapshot.topology.partitions.iter().filter(move |(_, partition)| partition.leader == Some(broker))
+pub(super) fn led_by(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+    snapshot
+        .topology
+        .partitions
+        .iter()
+        .filter(move |(_, partition)| partition.leader == Some(broker))
 }
 
 /// Chooses a new leader for every partition that one of these brokers leads.
@@ -50,17 +57,32 @@ pub(super) fn choose_leaders<'a>(
     let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
-    // Lookups in sorted order are much faster: a separate search per partition would take longer than scoring it.
+    // Lookups in sorted order are much faster: a separate search per partition would take longer
+    // than scoring it.
     let mut log_ends = snapshot.log_ends.sorted_lookup();
-    let (mut records_in, mut bytes_in) =
-        (snapshot.records_in_per_sec.sorted_lookup(), snapshot.bytes_in_per_sec.sorted_lookup());
+    let (mut records_in, mut bytes_in) = (
+        snapshot.records_in_per_sec.sorted_lookup(),
+        snapshot.bytes_in_per_sec.sorted_lookup(),
+    );
     let (mut ends, mut candidates) = (Vec::new(), Vec::new());
     for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
-        let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else { continue };
+        let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
+            continue;
+        };
         ends.clear();
-        ends.extend(partition.replicas.iter().filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))));
+        ends.extend(
+            partition
+                .replicas
+                .iter()
+                .filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))),
+        );
         let fastest = |rates: &mut SortedLookup<'_, u64>| {
-            partition.replicas.iter().filter_map(|broker| rates.get(id, *broker)).max().unwrap_or(0)
+            partition
+                .replicas
+                .iter()
+                .filter_map(|broker| rates.get(id, *broker))
+                .max()
+                .unwrap_or(0)
         };
         let kind = kind_of_topic(topic);
         let load = PartitionLoad {
@@ -93,8 +115,8 @@ pub(super) fn choose_leaders<'a>(
     chosen
 }
 
-/// Groups partitions with the same candidates and the same choice. There are few groups with tens of thousands of
-/// partitions.
+/// Groups partitions with the same candidates and the same choice. There are few groups with tens
+/// of thousands of partitions.
 #[derive(Debug, Default)]
 struct ChoiceGroups(BTreeMap<ChosenAndKafkaChoice, BTreeMap<Vec<Candidate>, Vec<PartitionId>>>);
 
@@ -113,60 +135,97 @@ impl ChoiceGroups {
     }
 
     fn finish(self) -> Vec<LeaderChoice> {
-        let kinds =
-            self.0.into_iter().flat_map(|(chosen, groups)| groups.into_iter().map(move |group| (chosen, group)));
-        let choice = |((chosen, kafka_choice), (candidates, ids)): (_, (Vec<Candidate>, Vec<PartitionId>))| {
-            LeaderChoice { partitions: ids.into_iter().collect(), chosen, kafka_choice, candidates }
+        let kinds = self
+            .0
+            .into_iter()
+            .flat_map(|(chosen, groups)| groups.into_iter().map(move |group| (chosen, group)));
+        let choice = |((chosen, kafka_choice), (candidates, ids)): (
+            _,
+            (Vec<Candidate>, Vec<PartitionId>),
+        )| {
+            LeaderChoice {
+                partitions: ids.into_iter().collect(),
+                chosen,
+                kafka_choice,
+                candidates,
+            }
         };
         kinds.map(choice).collect()
     }
 }
 
 pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
-    if topic.is_some_and(|topic| topic.internal) { TopicKind::Internal } else { TopicKind::User }
+    if topic.is_some_and(|topic| topic.internal) {
+        TopicKind::Internal
+    } else {
+        TopicKind::User
+    }
 }
 
-/// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and brokers whose log
-/// directories are all cordoned, even if only the order changes.
+/// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and
+/// brokers whose log directories are all cordoned, even if only the order changes.
 pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
     replicas.iter().all(|broker| {
         let known = snapshot.topology.brokers.get(broker);
-        let registered = known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
+        let registered =
+            known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
         registered && !snapshot.cordoned.contains(broker)
     })
 }
 
-/// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a partition with its
-/// [`unreplicated_records`].
-pub(super) fn records_at_risk(changes: impl Iterator<Item = (PartitionId, Option<u64>)>) -> Vec<RecordsAtRisk> {
+/// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a
+/// partition with its [`unreplicated_records`].
+pub(super) fn records_at_risk(
+    changes: impl Iterator<Item = (PartitionId, Option<u64>)>,
+) -> Vec<RecordsAtRisk> {
     let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
     for (id, unreplicated) in changes {
         let entry = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
         entry.0.push(id);
-        entry.1 = entry.1.zip(unreplicated).map(|(sum, more)| sum.saturating_add(more));
+        entry.1 = entry
+            .1
+            .zip(unreplicated)
+            .map(|(sum, more)| sum.saturating_add(more));
     }
-    let of_topic =
-        |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk { partitions: ids.into_iter().collect(), records };
+    let of_topic = |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk {
+        partitions: ids.into_iter().collect(),
+        records,
+    };
     topics.into_values().map(of_topic).collect()
 }
 
 /// Returns how many records of the old leader the new leader lacks, according to the last readings.
-pub(super) fn unreplicated_records(ends: &[(BrokerId, LogEnd)], from: Option<BrokerId>, to: BrokerId) -> Option<u64> {
-    let end = |of: BrokerId| ends.iter().find(|(broker, _)| *broker == of).map(|(_, end)| end.offset.0);
+pub(super) fn unreplicated_records(
+    ends: &[(BrokerId, LogEnd)],
+    from: Option<BrokerId>,
+    to: BrokerId,
+) -> Option<u64> {
+    let end = |of: BrokerId| {
+        ends.iter()
+            .find(|(broker, _)| *broker == of)
+            .map(|(_, end)| end.offset.0)
+    };
     Some(end(from?)?.saturating_sub(end(to)?))
 }
 
 fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
-    let scored = candidates.iter().filter_map(|candidate| match candidate.result {
-        CandidateResult::Score(score) => Some((candidate.broker, score)),
-        CandidateResult::Ineligible(_) => None,
-    });
-    scored.min_by_key(|(broker, score)| score.key(*broker)).map(|(broker, _)| broker)
+    let scored = candidates
+        .iter()
+        .filter_map(|candidate| match candidate.result {
+            CandidateResult::Score(score) => Some((candidate.broker, score)),
+            CandidateResult::Ineligible(_) => None,
+        });
+    scored
+        .min_by_key(|(broker, score)| score.key(*broker))
+        .map(|(broker, _)| broker)
 }
 
 /// Puts the new leader first and the failed broker last, and keeps the order of the others.
 pub(super) fn reorder(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
-    let others = replicas.iter().copied().filter(|broker| *broker != leader && *broker != failed);
+    let others = replicas
+        .iter()
+        .copied()
+        .filter(|broker| *broker != leader && *broker != failed);
     let last = replicas.iter().copied().filter(|broker| *broker == failed);
     std::iter::once(leader).chain(others).chain(last).collect()
 }

@@ -1,7 +1,7 @@
 //! Plans `isolate.command`, which frees the clients that wait for a hung broker.
 //!
-//! New leaders do not help a producer that has sent a request to that broker. It waits until the connection answers, closes or
-//! times out, and no request to Kafka closes it (decision 13).
+//! New leaders do not help a producer that has sent a request to that broker. It waits until the
+//! connection answers, closes or times out, and no request to Kafka closes it (decision 13).
 
 use std::time::Duration;
 
@@ -13,17 +13,26 @@ use tanist_model::observation::{BrokerObservation, MetadataLagState};
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
 use tanist_model::snapshot::Snapshot;
 
-/// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated since it was healthy.
+/// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated
+/// since it was healthy.
 ///
-/// A short pause must never end a process. So the time counts from the last answer that any node has got, and not from the
-/// beginning of the incident. A broker that has closed its connections does not hang, however silent it is now: its host may
-/// be booting, or its pod is being replaced, and the command would end the new process.
+/// A short pause must never end a process. So the time counts from the last answer that any node
+/// has got, and not from the beginning of the incident. A broker that has closed its connections
+/// does not hang, however silent it is now: its host may be booting, or its pod is being replaced,
+/// and the command would end the new process.
 ///
-/// Silence alone is not enough either, because only Tanist's own packets may be lost. Kafka must miss the broker too: in the
-/// metadata log, or in all ISRs. Unless both hold, the guard leaves the plan to a person.
+/// Silence alone is not enough either, because only Tanist's own packets may be lost. Kafka must
+/// miss the broker too: in the metadata log, or in all ISRs. Unless both hold, the guard leaves the
+/// plan to a person.
 pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let Some(limits) = &snapshot.constraints.isolation else { return false };
-    let Some(record) = snapshot.constraints.brokers.get(&finding.broker).filter(|record| record.outage.is_some())
+    let Some(limits) = &snapshot.constraints.isolation else {
+        return false;
+    };
+    let Some(record) = snapshot
+        .constraints
+        .brokers
+        .get(&finding.broker)
+        .filter(|record| record.outage.is_some())
     else {
         return false;
     };
@@ -34,15 +43,23 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         _ => Duration::ZERO,
     };
     let hangs_for = match finding.kind {
-        FindingKind::BrokerUnresponsive => broker_observations(finding.broker, snapshot, policy).map(silent_for).min(),
+        FindingKind::BrokerUnresponsive => broker_observations(finding.broker, snapshot, policy)
+            .map(silent_for)
+            .min(),
         FindingKind::DiskStalled => Some(finding.unreachable_for),
         _ => None,
     };
-    let Some(hangs_for) = hangs_for else { return false };
+    let Some(hangs_for) = hangs_for else {
+        return false;
+    };
 
-    let stalls = broker_observations(finding.broker, snapshot, policy).map(|seen| seen.metadata_lag.stalled_for);
+    let stalls = broker_observations(finding.broker, snapshot, policy)
+        .map(|seen| seen.metadata_lag.stalled_for);
     let stalled_for = stalls.max().unwrap_or_default();
-    let is_in_no_isr = snapshot.loads.get(&finding.broker).is_none_or(|load| load.shared_isrs == 0);
+    let is_in_no_isr = snapshot
+        .loads
+        .get(&finding.broker)
+        .is_none_or(|load| load.shared_isrs == 0);
     // If the broker has just begun to lag, the guard will soon allow the plan without a person.
     let is_missed_by_kafka = if stalled_for.is_zero() {
         is_in_no_isr && finding.catch_up.state == MetadataLagState::CaughtUp
@@ -61,7 +78,12 @@ pub fn plan_isolation(origin: Origin, broker: BrokerId, preconditions: Vec<Preco
         also_failed: [].into(),
         origin,
         risk: action.risk(),
-        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],
+        steps: vec![Step {
+            number: 1,
+            when: StepCondition::Immediately,
+            action,
+            preconditions,
+        }],
         undo: Vec::new(),
         records_at_risk: Vec::new(),
         left_in_isr: Vec::new(),

@@ -1,8 +1,8 @@
 //! Takes a failed broker out of the ISR, so that writes with `acks=all` no longer wait for it.
 //!
-//! The request names each partition three times: first without the failed broker, then with all of them in two
-//! orders. In the last list, **every replica must have another place than now.** Otherwise Kafka's controllers can halt.
-//! `docs/kafka-behaviour.md` explains the request.
+//! The request names each partition three times: first without the failed broker, then with all of
+//! them in two orders. In the last list, **every replica must have another place than now.**
+//! Otherwise Kafka's controllers can halt. `docs/kafka-behaviour.md` explains the request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,13 @@ pub(super) struct Removal<'a> {
     pub(super) broker: BrokerId,
     /// Takes the broker out of the ISR.
     pub(super) first: PartitionMove<'a>,
-    /// Makes the leader the preferred one, if the first change could not. Otherwise Kafka would soon elect another leader.
+    /// Makes the leader the preferred one, if the first change could not. Otherwise Kafka would
+    /// soon elect another leader.
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new leaders of their partitions,
-/// unless the broker `keeps_leadership`.
+/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new
+/// leaders of their partitions, unless the broker `keeps_leadership`.
 pub(super) fn removals<'a>(
     failed: &BTreeSet<BrokerId>,
     targets: &[Target<'a>],
@@ -43,67 +44,121 @@ pub(super) fn removals<'a>(
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> Removals<'a> {
-    let new_leaders: BTreeMap<PartitionId, BrokerId> =
-        targets.iter().map(|target| (target.id, target.leader)).collect();
-    let for_all = failed.iter().find_map(|broker| objection_to_all(*broker, snapshot, policy));
+    let new_leaders: BTreeMap<PartitionId, BrokerId> = targets
+        .iter()
+        .map(|target| (target.id, target.leader))
+        .collect();
+    let for_all = failed
+        .iter()
+        .find_map(|broker| objection_to_all(*broker, snapshot, policy));
     let brokers = snapshot.topology.brokers.keys().copied();
     // The request elects the leader again, which the guard allows only for a healthy broker.
     let unfit_leaders: BTreeSet<BrokerId> = brokers
         .clone()
-        .filter(|broker| is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy))
+        .filter(|broker| {
+            is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy)
+        })
         .collect();
-    let unfit_followers: BTreeSet<BrokerId> =
-        brokers.filter(|broker| may_have_stopped_copying(*broker, snapshot, policy)).collect();
+    let unfit_followers: BTreeSet<BrokerId> = brokers
+        .filter(|broker| may_have_stopped_copying(*broker, snapshot, policy))
+        .collect();
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
 
     for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
-        let mut failed_members = partition.isr.iter().copied().filter(|member| failed.contains(member));
-        let Some(broker) = failed_members.next() else { continue };
+        let mut failed_members = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|member| failed.contains(member));
+        let Some(broker) = failed_members.next() else {
+            continue;
+        };
         if partition.isr.len() == 1 || keeps_leadership && partition.leader == Some(broker) {
             continue;
         }
 
-        let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
-        // Under a new leader, a stalled follower may copy again. Under the same one, it would only stay in the ISR for longer.
+        let leader = new_leaders
+            .get(id)
+            .copied()
+            .or(partition.leader)
+            .filter(|leader| *leader != broker);
+        // Under a new leader, a stalled follower may copy again. Under the same one, it would only
+        // stay in the ISR for longer.
         let waits_for_another = leader == partition.leader
-            && partition.isr.iter().any(|member| *member != broker && snapshot.writes_wait_for(*member, id));
-        // The first list of the request would name a broker that is about to leave the ISR (see `objection_to`).
+            && partition
+                .isr
+                .iter()
+                .any(|member| *member != broker && snapshot.writes_wait_for(*member, id));
+        // The first list of the request would name a broker that is about to leave the ISR (see
+        // `objection_to`).
         let has_second_failure = failed_members.next().is_some()
             || waits_for_another
-            || partition.isr.iter().any(|member| *member != broker && unfit_followers.contains(member))
+            || partition
+                .isr
+                .iter()
+                .any(|member| *member != broker && unfit_followers.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
-        let mut followers = partition.isr.iter().copied().filter(|member| *member != broker && Some(*member) != leader);
+        let mut followers = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|member| *member != broker && Some(*member) != leader);
         let throttled = followers
             .any(|follower| snapshot.throttle_would_stall(follower, id))
             .then_some(NoFastFailover::ThrottleExhausted);
 
-        match (for_all.or(second_failure).or_else(|| objection_to(broker, row, snapshot)).or(throttled), leader) {
+        match (
+            for_all
+                .or(second_failure)
+                .or_else(|| objection_to(broker, row, snapshot))
+                .or(throttled),
+            leader,
+        ) {
             (None, Some(leader)) => removals.push(removal(broker, row, leader)),
-            (why, _) => left.entry(why.unwrap_or(NoFastFailover::NoOtherLeader)).or_default().push(*id),
+            (why, _) => left
+                .entry(why.unwrap_or(NoFastFailover::NoOtherLeader))
+                .or_default()
+                .push(*id),
         }
     }
 
-    let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr { why, partitions: ids.into_iter().collect() });
-    Removals { removals, left_in_isr: left_in_isr.collect() }
+    let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr {
+        why,
+        partitions: ids.into_iter().collect(),
+    });
+    Removals {
+        removals,
+        left_in_isr: left_in_isr.collect(),
+    }
 }
 
 /// Returns whether a follower is dead, or lags in the metadata log as it does when its disk hangs.
 ///
-/// Writes wait for such a follower in any case. A new leader epoch would only restart the time after which its leader drops it
-/// (`replica.lag.time.max.ms`).
+/// Writes wait for such a follower in any case. A new leader epoch would only restart the time
+/// after which its leader drops it (`replica.lag.time.max.ms`).
 fn may_have_stopped_copying(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let is_dead = is_unreachable(broker, snapshot, policy) && !follows_metadata(broker, snapshot, policy);
+    let is_dead =
+        is_unreachable(broker, snapshot, policy) && !follows_metadata(broker, snapshot, policy);
     is_dead || is_lagging(broker, snapshot, policy)
 }
 
 /// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.
-pub(super) fn why_writes_wait(broker: BrokerId, left_in_isr: Vec<LeftInIsr>, snapshot: &Snapshot) -> NoPlan {
+pub(super) fn why_writes_wait(
+    broker: BrokerId,
+    left_in_isr: Vec<LeftInIsr>,
+    snapshot: &Snapshot,
+) -> NoPlan {
     let needs_broker = |(_, partition, topic): &PartitionWithTopic<'_>| {
-        partition.min_isr(*topic).is_some_and(|min_isr| partition.isr.len() <= min_isr)
+        partition
+            .min_isr(*topic)
+            .is_some_and(|min_isr| partition.isr.len() <= min_isr)
     };
-    let needed: PartitionSet = shared_isrs(broker, snapshot).filter(needs_broker).map(|(id, ..)| *id).collect();
+    let needed: PartitionSet = shared_isrs(broker, snapshot)
+        .filter(needs_broker)
+        .map(|(id, ..)| *id)
+        .collect();
     if left_in_isr.is_empty() {
         NoPlan::NothingAffected
     } else if needed.is_empty() {
@@ -114,12 +169,21 @@ pub(super) fn why_writes_wait(broker: BrokerId, left_in_isr: Vec<LeftInIsr>, sna
 }
 
 /// Returns the changes of one partition. `leader` leads it afterwards.
-fn removal(broker: BrokerId, (id, partition, topic): PartitionWithTopic<'_>, leader: BrokerId) -> Removal<'_> {
+fn removal(
+    broker: BrokerId,
+    (id, partition, topic): PartitionWithTopic<'_>,
+    leader: BrokerId,
+) -> Removal<'_> {
     let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
     let first = PartitionMove::new(*id, kind_of_topic(topic), partition, turned, leader);
     // Electing the first replica must not change the leader.
-    let keeps_order = partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
-    let order = if keeps_order { partition.replicas.clone() } else { reorder(&partition.replicas, leader, broker) };
+    let keeps_order =
+        partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
+    let order = if keeps_order {
+        partition.replicas.clone()
+    } else {
+        reorder(&partition.replicas, leader, broker)
+    };
     Removal::new(broker, first, order)
 }
 
@@ -133,31 +197,44 @@ impl<'a> Removal<'a> {
             to: Cow::Owned(order),
             ..first.clone()
         });
-        Self { broker, first, then }
+        Self {
+            broker,
+            first,
+            then,
+        }
     }
 }
 
 /// Returns the partitions whose ISR contains the broker and others.
-fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = PartitionWithTopic<'_>> {
+fn shared_isrs(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> impl Iterator<Item = PartitionWithTopic<'_>> {
     snapshot
         .topology
         .partitions_with_topics()
         .filter(move |(_, partition, _)| 1 < partition.isr.len() && partition.isr.contains(&broker))
 }
 
-/// Turns the list of replicas, so that each has another place. The list then begins with the leader or, if that is not
-/// possible, with another healthy replica.
+/// Turns the list of replicas, so that each has another place. The list then begins with the leader
+/// or, if that is not possible, with another healthy replica.
 fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
     let mut order = replicas.to_vec();
     order.rotate_left(places_to_turn(replicas, leader, failed));
-    debug_assert!(order.iter().zip(replicas).all(|(new, old)| new != old), "a replica keeps its place in {order:?}");
+    debug_assert!(
+        order.iter().zip(replicas).all(|(new, old)| new != old),
+        "a replica keeps its place in {order:?}"
+    );
     order
 }
 
 /// Returns by how many places [`turn`] moves the replicas to the left.
 fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> usize {
     let count = replicas.len();
-    let to_leader = replicas.iter().position(|replica| *replica == leader).unwrap_or(0);
+    let to_leader = replicas
+        .iter()
+        .position(|replica| *replica == leader)
+        .unwrap_or(0);
     let (to_second, to_last) = (1, count.minus(1));
     // With two replicas, the only possible turn may put the failed broker first.
     let mut fallback = None;
@@ -176,64 +253,85 @@ fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> 
 
 /// Returns whether turning a list of `count` replicas by `places` moves all of them in one cycle.
 ///
-/// Kafka stores the log directory of each replica beside the list, and leaves the directories out of a record if they
-/// did not change. Directories that brokers have not reported yet all look the same. If such replicas only trade places
-/// with each other, the partition ends up with fewer directories than replicas, and the controller halts
-/// (`docs/kafka-behaviour.md`). In one cycle, a single known directory is enough to change the list of directories.
-/// Turning is one cycle if the two numbers are coprime.
+/// Kafka stores the log directory of each replica beside the list, and leaves the directories out
+/// of a record if they did not change. Directories that brokers have not reported yet all look the
+/// same. If such replicas only trade places with each other, the partition ends up with fewer
+/// directories than replicas, and the controller halts (`docs/kafka-behaviour.md`). In one cycle, a
+/// single known directory is enough to change the list of directories. Turning is one cycle if the
+/// two numbers are coprime.
 fn is_single_cycle(places: usize, count: usize) -> bool {
-    let has_common_divisor = (2..=count).any(|divisor| places.is_multiple_of(divisor) && count.is_multiple_of(divisor));
+    let has_common_divisor =
+        (2..=count).any(|divisor| places.is_multiple_of(divisor) && count.is_multiple_of(divisor));
     !has_common_divisor
 }
 
 /// Returns why no partition of this broker gets a fast failover.
 ///
-/// Kafka does not document the request, and another release might delete the failed broker's replicas instead. So by
-/// default, Tanist sends it only to tested releases. Without it, Tanist still elects new leaders, and only writes with
-/// `acks=all` wait for Kafka (decision 4).
-fn objection_to_all(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<NoFastFailover> {
+/// Kafka does not document the request, and another release might delete the failed broker's
+/// replicas instead. So by default, Tanist sends it only to tested releases. Without it, Tanist
+/// still elects new leaders, and only writes with `acks=all` wait for Kafka (decision 4).
+fn objection_to_all(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<NoFastFailover> {
     // The request may have halted the active controller, and would halt the next one too.
-    let is_unanswered = snapshot.outage(broker).is_some_and(|outage| outage.has_unanswered_failover);
+    let is_unanswered = snapshot
+        .outage(broker)
+        .is_some_and(|outage| outage.has_unanswered_failover);
     match policy.act.fast_failover {
         FastFailover::Never => Some(NoFastFailover::SwitchedOff),
-        FastFailover::Tested if !snapshot.untested_releases.is_empty() => Some(NoFastFailover::UntestedRelease),
-        FastFailover::Tested | FastFailover::Always => is_unanswered.then_some(NoFastFailover::Unanswered),
+        FastFailover::Tested if !snapshot.untested_releases.is_empty() => {
+            Some(NoFastFailover::UntestedRelease)
+        }
+        FastFailover::Tested | FastFailover::Always => {
+            is_unanswered.then_some(NoFastFailover::Unanswered)
+        }
     }
 }
 
 /// Returns why one partition gets no fast failover.
 ///
-/// The request has no condition, and a broker can deliver it after the plan has expired (decision 12). If a broker of
-/// the first list has left the ISR by then, Kafka begins to remove every replica that this list lacks. So the list must
-/// lack only the failed broker, and `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel
-/// behind the request fails too, the partition then loses one copy, but no acknowledged record. Decision 4 accepts this
-/// risk.
+/// The request has no condition, and a broker can deliver it after the plan has expired (decision
+/// 12). If a broker of the first list has left the ISR by then, Kafka begins to remove every
+/// replica that this list lacks. So the list must lack only the failed broker, and
+/// `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel behind the
+/// request fails too, the partition then loses one copy, but no acknowledged record. Decision 4
+/// accepts this risk.
 fn objection_to(
     broker: BrokerId,
     (id, partition, topic): PartitionWithTopic<'_>,
     snapshot: &Snapshot,
 ) -> Option<NoFastFailover> {
-    // A late request needs this broker in the ISR. A second request for the same broker changes only the order.
-    let of_others = snapshot.constraints.brokers.iter().filter(|(other, _)| **other != broker);
+    // A late request needs this broker in the ISR. A second request for the same broker changes
+    // only the order.
+    let of_others = snapshot
+        .constraints
+        .brokers
+        .iter()
+        .filter(|(other, _)| **other != broker);
     let mut open_requests = of_others.flat_map(|(_, record)| &record.open_requests);
-    // If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before Kafka 4.0, brokers do not
-    // say whether a missing broker is fenced or unregistered.
+    // If Kafka refused only the lists with the failed broker, it would no longer be a replica.
+    // Before Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
     let is_known = |broker: &BrokerId| {
         let known = snapshot.topology.brokers.get(broker);
         known.is_some_and(|registration| registration.state != BrokerState::Unknown)
     };
-    // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is based on it could
-    // overwrite the reassignment or cost replicas. So the actuator reads the partitions and the reassignments again
-    // just before it sends the request, and asks whether Kafka accepts the failed broker (from Kafka 4.1 on). It does
-    // not read `min.insync.replicas` again. If that was just raised, Kafka may refuse `acks=all` writes, which would
-    // otherwise wait for the failed broker.
+    // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
+    // based on it could overwrite the reassignment or cost replicas. So the actuator reads the
+    // partitions and the reassignments again just before it sends the request, and asks whether
+    // Kafka accepts the failed broker (from Kafka 4.1 on). It does not read `min.insync.replicas`
+    // again. If that was just raised, Kafka may refuse `acks=all` writes, which would otherwise
+    // wait for the failed broker.
     if open_requests.any(|request| request.partitions.contains(id)) {
         Some(NoFastFailover::Unanswered)
     } else if partition.reassigning || snapshot.reassigning.contains(id) {
         Some(NoFastFailover::Reassigning)
     } else if !partition.is_fully_in_sync() {
         Some(NoFastFailover::ReplicaOutOfSync)
-    } else if !partition.replicas.iter().all(is_known) || !kafka_accepts(&partition.replicas, snapshot) {
+    } else if !partition.replicas.iter().all(is_known)
+        || !kafka_accepts(&partition.replicas, snapshot)
+    {
         Some(NoFastFailover::ReplicaRefused)
     } else if partition.min_isr(topic).is_none() {
         Some(NoFastFailover::MinIsrUnknown)
@@ -252,12 +350,19 @@ mod tests {
     fn every_replica_gets_another_place() {
         for count in 2..=6 {
             let replicas: Vec<BrokerId> = (1..=count).map(BrokerId).collect();
-            for (leader, failed) in
-                replicas.iter().flat_map(|leader| replicas.iter().map(move |failed| (*leader, *failed)))
+            for (leader, failed) in replicas
+                .iter()
+                .flat_map(|leader| replicas.iter().map(move |failed| (*leader, *failed)))
             {
                 let order = turn(&replicas, leader, failed);
-                assert!(order.iter().zip(&replicas).all(|(new, old)| new != old), "{order:?}");
-                assert!(count == 2 || order[0] != failed || leader == failed, "{failed} comes first in {order:?}");
+                assert!(
+                    order.iter().zip(&replicas).all(|(new, old)| new != old),
+                    "{order:?}"
+                );
+                assert!(
+                    count == 2 || order[0] != failed || leader == failed,
+                    "{failed} comes first in {order:?}"
+                );
             }
         }
     }

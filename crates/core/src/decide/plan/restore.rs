@@ -1,5 +1,5 @@
-//! Restores the original replica order of an incident: first one partition, then batches. Each batch is verified before
-//! the next.
+//! Restores the original replica order of an incident: first one partition, then batches. Each
+//! batch is verified before the next.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,9 @@ use crate::decide::policy::Policy;
 use crate::decide::votes;
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
 
-use tanist_model::plan::{LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition};
+use tanist_model::plan::{
+    LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition,
+};
 use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{Partition, has_same_brokers};
@@ -38,12 +40,17 @@ pub(super) fn restore(
 ) -> Result<Plan, NoPlan> {
     let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
-    // The first step is the trial, which needs the recovered broker as a new leader, and new records. All busy partitions count
-    // alike, because each new rate would otherwise make it another plan, and an approval would be lost.
+    // The first step is the trial, which needs the recovered broker as a new leader, and new
+    // records. All busy partitions count alike, because each new rate would otherwise make it
+    // another plan, and an approval would be lost.
     let recovered = recovered_broker(&origin, snapshot);
     changes.sort_by_cached_key(|change| {
         let rate = write_rate(&change.id, change.leader, snapshot).min(2);
-        (change.leader == Some(change.new_leader), recovered != Some(change.new_leader), Reverse(rate))
+        (
+            change.leader == Some(change.new_leader),
+            recovered != Some(change.new_leader),
+            Reverse(rate),
+        )
     });
     let Some((first, rest)) = changes.split_first() else {
         return Err(if waiting.is_empty() {
@@ -64,15 +71,20 @@ pub(super) fn restore(
         risk: Risk::Reversible,
         steps: steps.finish(),
         undo: restricted(undo, &moved),
-        records_at_risk: records_at_risk(changes.iter().map(|change| leader_change(change, snapshot))),
+        records_at_risk: records_at_risk(
+            changes.iter().map(|change| leader_change(change, snapshot)),
+        ),
         left_in_isr: Vec::new(),
         choices: choices(&changes),
     })
 }
 
-/// Returns how many records a partition gets per second: at least 1, unless it is idle or its rate is not known.
+/// Returns how many records a partition gets per second: at least 1, unless it is idle or its rate
+/// is not known.
 pub fn write_rate(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> u64 {
-    leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).unwrap_or(0)
+    leader
+        .and_then(|leader| snapshot.records_in_per_sec.get(id, leader))
+        .unwrap_or(0)
 }
 
 fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
@@ -84,8 +96,14 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
 }
 
 fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
-    let ends = snapshot.log_ends.replica_values(change.id).collect::<Vec<_>>();
-    (change.id, unreplicated_records(&ends, change.leader, change.new_leader))
+    let ends = snapshot
+        .log_ends
+        .replica_values(change.id)
+        .collect::<Vec<_>>();
+    (
+        change.id,
+        unreplicated_records(&ends, change.leader, change.new_leader),
+    )
 }
 
 fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Precondition> {
@@ -109,18 +127,30 @@ fn partition_moves<'a>(
 ) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
     let (mut changes, mut waiting) = (Vec::new(), Vec::new());
     for original in undo {
-        let Some(leader) = original.replicas.first().copied() else { continue };
+        let Some(leader) = original.replicas.first().copied() else {
+            continue;
+        };
         for id in original.partitions.iter() {
             // Skip partitions that were deleted, or whose replicas somebody else has replaced.
-            let Some(partition) = snapshot.topology.partitions.get(&id) else { continue };
-            if !has_same_brokers(&partition.replicas, &original.replicas) || is_restored(partition, original) {
+            let Some(partition) = snapshot.topology.partitions.get(&id) else {
+                continue;
+            };
+            if !has_same_brokers(&partition.replicas, &original.replicas)
+                || is_restored(partition, original)
+            {
                 continue;
             }
             if may_move(&id, partition, original, condition, snapshot)
                 && may_lead_again(leader, partition, origin, snapshot, policy)
             {
                 let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
-                changes.push(PartitionMove::new(id, kind, partition, Cow::Borrowed(&original.replicas), leader));
+                changes.push(PartitionMove::new(
+                    id,
+                    kind,
+                    partition,
+                    Cow::Borrowed(&original.replicas),
+                    leader,
+                ));
             } else {
                 waiting.push(id);
             }
@@ -131,24 +161,37 @@ fn partition_moves<'a>(
     (changes, waiting)
 }
 
-/// Leaves out moves to brokers in maintenance, so that they do not delay the others. If there are no others, keeps
-/// them, and the guard gives the reason for the delay.
-fn without_maintenance<'a>(changes: Vec<PartitionMove<'a>>, snapshot: &Snapshot) -> Vec<PartitionMove<'a>> {
-    let to_maintenance = |change: &PartitionMove<'_>| snapshot.constraints.maintenance.contains(&change.new_leader);
+/// Leaves out moves to brokers in maintenance, so that they do not delay the others. If there are
+/// no others, keeps them, and the guard gives the reason for the delay.
+fn without_maintenance<'a>(
+    changes: Vec<PartitionMove<'a>>,
+    snapshot: &Snapshot,
+) -> Vec<PartitionMove<'a>> {
+    let to_maintenance = |change: &PartitionMove<'_>| {
+        snapshot
+            .constraints
+            .maintenance
+            .contains(&change.new_leader)
+    };
     let (delayed, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(to_maintenance);
     if others.is_empty() { delayed } else { others }
 }
 
-/// Returns `true` if a failback could change nothing, because every partition has its original order and leader or is deleted.
+/// Returns `true` if a failback could change nothing, because every partition has its original
+/// order and leader or is deleted.
 pub fn is_all_restored(originals: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
     originals.iter().all(|original| {
-        let mut partitions = original.partitions.iter().filter_map(|id| snapshot.topology.partitions.get(&id));
+        let mut partitions = original
+            .partitions
+            .iter()
+            .filter_map(|id| snapshot.topology.partitions.get(&id));
         partitions.all(|partition| is_restored(partition, original))
     })
 }
 
 fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
-    partition.replicas == original.replicas && partition.leader == original.replicas.first().copied()
+    partition.replicas == original.replicas
+        && partition.leader == original.replicas.first().copied()
 }
 
 fn may_move(
@@ -159,17 +202,25 @@ fn may_move(
     snapshot: &Snapshot,
 ) -> bool {
     let in_sync = match condition {
-        RestoreCondition::AllInSync => original.replicas.iter().all(|replica| partition.isr.contains(replica)),
-        RestoreCondition::FirstInSync => original.replicas.first().is_some_and(|first| partition.isr.contains(first)),
+        RestoreCondition::AllInSync => original
+            .replicas
+            .iter()
+            .all(|replica| partition.isr.contains(replica)),
+        RestoreCondition::FirstInSync => original
+            .replicas
+            .first()
+            .is_some_and(|first| partition.isr.contains(first)),
     };
     let reassigning = partition.reassigning || snapshot.reassigning.contains(id);
     in_sync && !reassigning && kafka_accepts(&original.replicas, snapshot)
 }
 
-/// Returns `true` if the original leader is healthy enough to lead again. An undo waits only for other suspected brokers.
+/// Returns `true` if the original leader is healthy enough to lead again. An undo waits only for
+/// other suspected brokers.
 ///
-/// The original leader can be another broker than the recovered one. It gets no trial, so it must not be suspected, and must
-/// have been healthy for long enough. If it lags in the metadata log, its disk may have stalled.
+/// The original leader can be another broker than the recovered one. It gets no trial, so it must
+/// not be suspected, and must have been healthy for long enough. If it lags in the metadata log,
+/// its disk may have stalled.
 fn may_lead_again(
     leader: BrokerId,
     partition: &Partition,
@@ -192,33 +243,53 @@ fn may_lead_again(
     }
 }
 
-/// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it does not keep pausing.
+/// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it
+/// does not keep pausing.
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    healthy_for(broker, snapshot).is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
+    healthy_for(broker, snapshot)
+        .is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
         && !keeps_pausing(broker, snapshot, policy)
 }
 
-/// Returns for how long a broker has answered a majority without a failure or a long pause. `None` if it does not now.
+/// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
+/// if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
-    let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
+    let seen = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker));
     let mut times: Vec<Duration> = seen.filter_map(|seen| seen.healthy_for).collect();
     times.sort_unstable();
     times.into_iter().nth_back(snapshot.voters.len() / 2)
 }
 
-fn restricted(undo: &[OriginalAssignment], moved: &BTreeSet<PartitionId>) -> Vec<OriginalAssignment> {
+fn restricted(
+    undo: &[OriginalAssignment],
+    moved: &BTreeSet<PartitionId>,
+) -> Vec<OriginalAssignment> {
     let restrict = |original: &OriginalAssignment| OriginalAssignment {
-        partitions: original.partitions.iter().filter(|id| moved.contains(id)).collect(),
+        partitions: original
+            .partitions
+            .iter()
+            .filter(|id| moved.contains(id))
+            .collect(),
         ..original.clone()
     };
-    undo.iter().map(restrict).filter(|original| !original.partitions.is_empty()).collect()
+    undo.iter()
+        .map(restrict)
+        .filter(|original| !original.partitions.is_empty())
+        .collect()
 }
 
 /// There are no scores, because the original order decides who leads.
 fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
     let leaders: BTreeSet<BrokerId> = changes.iter().map(|change| change.new_leader).collect();
     let choice = |leader: BrokerId| LeaderChoice {
-        partitions: changes.iter().filter(|change| change.new_leader == leader).map(|change| change.id).collect(),
+        partitions: changes
+            .iter()
+            .filter(|change| change.new_leader == leader)
+            .map(|change| change.id)
+            .collect(),
         chosen: Some(leader),
         kafka_choice: None,
         candidates: Vec::new(),

@@ -1,4 +1,5 @@
-//! Builds the steps of a plan: groups partitions with the same move, and limits the size of each request.
+//! Builds the steps of a plan: groups partitions with the same move, and limits the size of each
+//! request.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,7 +9,8 @@ use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::plan::{Action, Move, OriginalAssignment, Precondition, Step, StepCondition};
 use tanist_model::topology::Partition;
 
-/// A change of one partition's replica order. It borrows the lists, because there can be tens of thousands.
+/// A change of one partition's replica order. It borrows the lists, because there can be tens of
+/// thousands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PartitionMove<'a> {
     pub(super) id: PartitionId,
@@ -30,7 +32,15 @@ impl<'a> PartitionMove<'a> {
     ) -> Self {
         let (leader, leader_epoch) = (partition.leader, partition.leader_epoch);
         let from = Cow::Borrowed(partition.replicas.as_slice());
-        Self { id, topic_kind: kind, leader, leader_epoch, from, to, new_leader }
+        Self {
+            id,
+            topic_kind: kind,
+            leader,
+            leader_epoch,
+            from,
+            to,
+            new_leader,
+        }
     }
 }
 
@@ -45,7 +55,11 @@ pub(super) struct StepBuilder {
 impl StepBuilder {
     pub(super) fn new(partitions_max: u32) -> Self {
         let partitions_max = usize::try_from(partitions_max).unwrap_or(usize::MAX).max(1);
-        Self { steps: Vec::new(), partitions_max, has_head_start: false }
+        Self {
+            steps: Vec::new(),
+            partitions_max,
+            has_head_start: false,
+        }
     }
 
     /// Lets the brokers apply the steps so far before they get the next one.
@@ -53,10 +67,24 @@ impl StepBuilder {
         self.has_head_start = true;
     }
 
-    pub(super) fn push(&mut self, when: StepCondition, action: Action, preconditions: Vec<Precondition>) {
+    pub(super) fn push(
+        &mut self,
+        when: StepCondition,
+        action: Action,
+        preconditions: Vec<Precondition>,
+    ) {
         let number = u16::try_from(self.steps.len() + 1).unwrap_or(u16::MAX);
-        let when = if std::mem::take(&mut self.has_head_start) { StepCondition::AfterHeadStart } else { when };
-        self.steps.push(Step { number, when, action, preconditions });
+        let when = if std::mem::take(&mut self.has_head_start) {
+            StepCondition::AfterHeadStart
+        } else {
+            when
+        };
+        self.steps.push(Step {
+            number,
+            when,
+            action,
+            preconditions,
+        });
     }
 
     /// Adds as many steps as needed, first for user topics and then for internal ones.
@@ -74,17 +102,23 @@ impl StepBuilder {
         }
     }
 
-    /// Adds steps that reorder replicas and elect leaders, then those that only elect leaders because the order is already
-    /// right.
+    /// Adds steps that reorder replicas and elect leaders, then those that only elect leaders
+    /// because the order is already right.
     pub(super) fn push_elections<'c, 'a: 'c>(
         &mut self,
         when: StepCondition,
         changes: impl IntoIterator<Item = &'c PartitionMove<'a>>,
         preconditions: &[Precondition],
     ) {
-        let (ordered, unordered): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| change.from == change.to);
-        self.push_moves(when, unordered, preconditions, |moves| Action::ReorderAndElect { moves });
-        self.push_moves(when, ordered, preconditions, |moves| Action::ElectPreferred { moves });
+        let (ordered, unordered): (Vec<_>, Vec<_>) = changes
+            .into_iter()
+            .partition(|change| change.from == change.to);
+        self.push_moves(when, unordered, preconditions, |moves| {
+            Action::ReorderAndElect { moves }
+        });
+        self.push_moves(when, ordered, preconditions, |moves| {
+            Action::ElectPreferred { moves }
+        });
     }
 
     pub(super) fn finish(self) -> Vec<Step> {
@@ -93,20 +127,33 @@ impl StepBuilder {
 }
 
 fn group_moves(changes: &[&PartitionMove<'_>]) -> Vec<Move> {
-    type Key<'a> = (&'a [BrokerId], &'a [BrokerId], Option<BrokerId>, LeaderEpoch, BrokerId);
+    type Key<'a> = (
+        &'a [BrokerId],
+        &'a [BrokerId],
+        Option<BrokerId>,
+        LeaderEpoch,
+        BrokerId,
+    );
     let mut groups: BTreeMap<Key<'_>, Vec<PartitionId>> = BTreeMap::new();
     for change in changes {
-        let key = (change.from.as_ref(), change.to.as_ref(), change.leader, change.leader_epoch, change.new_leader);
+        let key = (
+            change.from.as_ref(),
+            change.to.as_ref(),
+            change.leader,
+            change.leader_epoch,
+            change.new_leader,
+        );
         groups.entry(key).or_default().push(change.id);
     }
-    let as_move = |((from, to, leader, leader_epoch, new_leader), ids): (Key<'_>, Vec<PartitionId>)| Move {
-        partitions: ids.into_iter().collect(),
-        leader,
-        leader_epoch,
-        old_replicas: from.to_vec(),
-        new_replicas: to.to_vec(),
-        new_leader,
-    };
+    let as_move =
+        |((from, to, leader, leader_epoch, new_leader), ids): (Key<'_>, Vec<PartitionId>)| Move {
+            partitions: ids.into_iter().collect(),
+            leader,
+            leader_epoch,
+            old_replicas: from.to_vec(),
+            new_replicas: to.to_vec(),
+            new_leader,
+        };
     groups.into_iter().map(as_move).collect()
 }
 
@@ -116,12 +163,16 @@ pub(super) fn original_orders<'a>(
 ) -> Vec<OriginalAssignment> {
     let mut groups: BTreeMap<(&[BrokerId], Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
     for (id, partition) in partitions {
-        groups.entry((&partition.replicas, partition.leader)).or_default().push(id);
+        groups
+            .entry((&partition.replicas, partition.leader))
+            .or_default()
+            .push(id);
     }
-    let original = |((replicas, leader), ids): ((&[BrokerId], _), Vec<PartitionId>)| OriginalAssignment {
-        partitions: ids.into_iter().collect(),
-        replicas: replicas.to_vec(),
-        leader,
-    };
+    let original =
+        |((replicas, leader), ids): ((&[BrokerId], _), Vec<PartitionId>)| OriginalAssignment {
+            partitions: ids.into_iter().collect(),
+            replicas: replicas.to_vec(),
+            leader,
+        };
     groups.into_iter().map(original).collect()
 }

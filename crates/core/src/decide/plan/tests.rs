@@ -1,11 +1,14 @@
-//! Tests of planning: the steps of a plan, the chosen leaders, and why other replicas are not eligible.
+//! Tests of planning: the steps of a plan, the chosen leaders, and why other replicas are not
+//! eligible.
 
 use expect_test::{Expect, expect};
 
 use super::{plan_digest, plan_for};
 use crate::decide::detect::detect;
 use crate::decide::evaluate::evaluate;
-use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, partition, refused, show, show_choices};
+use crate::decide::fixture::{
+    PLAIN, REFUSED, crashed, parse, partition, refused, show, show_choices,
+};
 use tanist_model::fast_failover::NoFastFailover;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::BrokerId;
@@ -26,7 +29,13 @@ fn check_choices(fixture: &str, expected: Expect) {
 fn plan(fixture: &str) -> Plan {
     let (snapshot, policy) = parse(fixture);
     let mut evaluations = evaluate(&snapshot, &policy);
-    evaluations.remove(0).remedy.plan().expect("a plan").0.clone()
+    evaluations
+        .remove(0)
+        .remedy
+        .plan()
+        .expect("a plan")
+        .0
+        .clone()
 }
 
 #[test]
@@ -75,9 +84,12 @@ fn partitions_that_the_broker_only_follows_need_its_removal_too() {
 #[test]
 fn replica_order_always_changes() {
     // Otherwise Kafka would ignore the list that contains the failed broker.
-    let orders = "p0..p0 led b1 of 2,3,1 isr 1,2,3 min 2\np1..p1 led b1 of 2,1 isr 1,2 min 1\np2..p2 led b2 of 2,1 isr 1,2 min 1\n";
+    let orders = "p0..p0 led b1 of 2,3,1 isr 1,2,3 min 2\n\
+                  p1..p1 led b1 of 2,1 isr 1,2 min 1\n\
+                  p2..p2 led b2 of 2,1 isr 1,2 min 1\n";
     check(
-        &format!("{PLAIN}{REFUSED}ends p0 1=9 2=9 3=0\n{orders}").replace("p0..p5 led", "p3..p3 led"),
+        &format!("{PLAIN}{REFUSED}ends p0 1=9 2=9 3=0\n{orders}")
+            .replace("p0..p5 led", "p3..p3 led"),
         expect![[r#"
             LeaderUnreachable b1, leads 3, unreachable 1
               1. Immediately RemoveFromIsr p3 1,2,3->3,1,2 p1 2,1->1,2 led by b2 p2 2,1->1,2 led by b2 p0 2,3,1->3,1,2 led by b2
@@ -103,17 +115,33 @@ fn broker_stays_in_the_isr_if_writes_would_stop() {
 fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     let acted = crashed("broker b4\nincident b1 inc-5 leader_unreachable acted\n");
     let plan_as = |kind, isr: &str| {
-        let fixture = acted.replace("led b1 of 1,2,3 isr 1,2,3", &format!("led b2 of 2,1,3 isr {isr}"));
+        let fixture = acted.replace(
+            "led b1 of 1,2,3 isr 1,2,3",
+            &format!("led b2 of 2,1,3 isr {isr}"),
+        );
         let (snapshot, policy) = parse(&fixture);
-        let finding = Finding { kind, ..detect(&snapshot, &policy).remove(0) };
+        let finding = Finding {
+            kind,
+            ..detect(&snapshot, &policy).remove(0)
+        };
         plan_for(&finding, &snapshot, &policy).map(|plan| plan.steps[0].action.name())
     };
-    assert_eq!(plan_as(FindingKind::LeaderUnreachable, "1,2,3"), Err(NoPlan::NothingAffected));
-    assert_eq!(plan_as(FindingKind::BrokerCrashed, "1,2,3"), Err(NoPlan::NothingAffected));
-    assert_eq!(plan_as(FindingKind::BrokerUnresponsive, "1,2,3"), Ok("Unregister"));
+    assert_eq!(
+        plan_as(FindingKind::LeaderUnreachable, "1,2,3"),
+        Err(NoPlan::NothingAffected)
+    );
+    assert_eq!(
+        plan_as(FindingKind::BrokerCrashed, "1,2,3"),
+        Err(NoPlan::NothingAffected)
+    );
+    assert_eq!(
+        plan_as(FindingKind::BrokerUnresponsive, "1,2,3"),
+        Ok("Unregister")
+    );
     // The first plan had to leave out p6.
     let (snapshot, policy) = parse(
-        &(acted.replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 2,3") + "p6 led b2 of 2,1,3 isr 1,2,3\n"),
+        &(acted.replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 2,3")
+            + "p6 led b2 of 2,1,3 isr 1,2,3\n"),
     );
     let later = plan_for(&detect(&snapshot, &policy)[0], &snapshot, &policy).unwrap();
     assert_eq!(later.steps[0].action.name(), "RemoveFromIsr");
@@ -127,9 +155,20 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
 
 #[test]
 fn partition_is_left_to_kafka_if_it_might_refuse_the_request() {
-    for other in ["broker b4 unregistered\n", "broker b4 unknown\n", "broker b4\ncordoned b4\n"] {
-        let fixture = refused(&format!("{other}p3 led b1 of 1,2,4 isr 1,2\np5 led b2 of 2,1,4 isr 1,2\n"));
-        let moved: usize = plan(&fixture).steps[0].action.moves().iter().map(|moved| moved.partitions.len()).sum();
+    for other in [
+        "broker b4 unregistered\n",
+        "broker b4 unknown\n",
+        "broker b4\ncordoned b4\n",
+    ] {
+        let fixture = refused(&format!(
+            "{other}p3 led b1 of 1,2,4 isr 1,2\np5 led b2 of 2,1,4 isr 1,2\n"
+        ));
+        let moved: usize = plan(&fixture).steps[0]
+            .action
+            .moves()
+            .iter()
+            .map(|moved| moved.partitions.len())
+            .sum();
         assert_eq!(moved, 4, "{other}");
     }
 }
@@ -137,32 +176,74 @@ fn partition_is_left_to_kafka_if_it_might_refuse_the_request() {
 #[test]
 fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
     let steps = |change: &str| -> Vec<_> {
-        let plan = plan(&refused(&format!("broker b4\np3 led b1 of 1,2,4 isr 1,2,4\n{change}")));
-        let moved = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
-        plan.steps.iter().map(|step| (step.action.name(), moved(step))).collect()
+        let plan = plan(&refused(&format!(
+            "broker b4\np3 led b1 of 1,2,4 isr 1,2,4\n{change}"
+        )));
+        let moved = |step: &Step| {
+            step.action
+                .moves()
+                .iter()
+                .map(|moved| moved.partitions.len())
+                .sum::<usize>()
+        };
+        plan.steps
+            .iter()
+            .map(|step| (step.action.name(), moved(step)))
+            .collect()
     };
     assert_eq!(steps("unknown-dirs b1\n"), [("RemoveFromIsr", 6)]);
     let two_unknown = "unknown-dirs b1\nunknown-dirs b3\n";
-    assert_eq!(steps(two_unknown), [("RemoveFromIsr", 1), ("ReorderAndElect", 5)], "b4 has one directory");
+    assert_eq!(
+        steps(two_unknown),
+        [("RemoveFromIsr", 1), ("ReorderAndElect", 5)],
+        "b4 has one directory"
+    );
 }
 
 #[test]
 fn fast_failover_risks_one_replica_at_most() {
     for (change, why, count) in [
-        ("broker b4\np3 led b1 of 1,2,3,4 isr 1,2,3\n", NoFastFailover::ReplicaOutOfSync, 1),
-        ("p3 led b1 of 1,2 isr 1,2\n", NoFastFailover::TooFewReplicas, 1),
-        ("policy fast-failover never\n", NoFastFailover::SwitchedOff, 6),
+        (
+            "broker b4\np3 led b1 of 1,2,3,4 isr 1,2,3\n",
+            NoFastFailover::ReplicaOutOfSync,
+            1,
+        ),
+        (
+            "p3 led b1 of 1,2 isr 1,2\n",
+            NoFastFailover::TooFewReplicas,
+            1,
+        ),
+        (
+            "policy fast-failover never\n",
+            NoFastFailover::SwitchedOff,
+            6,
+        ),
         ("untested-release\n", NoFastFailover::UntestedRelease, 6),
-        ("incident b1 inc-3 broker_crashed unanswered\n", NoFastFailover::Unanswered, 6),
-        ("incident b2 inc-3 broker_crashed acted\nopen-request b2 p0..p1 3\n", NoFastFailover::Unanswered, 2),
+        (
+            "incident b1 inc-3 broker_crashed unanswered\n",
+            NoFastFailover::Unanswered,
+            6,
+        ),
+        (
+            "incident b2 inc-3 broker_crashed acted\nopen-request b2 p0..p1 3\n",
+            NoFastFailover::Unanswered,
+            2,
+        ),
     ] {
         let plan = plan(&crashed(change));
-        let left: Vec<_> = plan.left_in_isr.iter().map(|left| (left.why, left.partitions.len())).collect();
+        let left: Vec<_> = plan
+            .left_in_isr
+            .iter()
+            .map(|left| (left.why, left.partitions.len()))
+            .collect();
         assert_eq!(left, [(why, count)], "{change}");
         let elected = plan.steps.last().map(|step| step.action.name());
         assert_eq!(elected, Some("ReorderAndElect"), "{change}");
     }
-    assert_eq!(plan(&crashed("untested-release\npolicy fast-failover always\n")).left_in_isr, []);
+    assert_eq!(
+        plan(&crashed("untested-release\npolicy fast-failover always\n")).left_in_isr,
+        []
+    );
 }
 
 #[test]
@@ -179,7 +260,11 @@ fn live_leader_alone_in_the_isr_is_unregistered_after_an_approval() {
     let (snapshot, policy) = parse(&cut_off.replace("isr 1,2,3 min 2", "isr 1 min 2"));
     let finding = detect(&snapshot, &policy).remove(0);
     let all = (0..=5).map(partition).collect();
-    assert_eq!(plan_for(&finding, &snapshot, &policy), Err(NoPlan::NoEligibleReplica(all)), "no other broker can lead");
+    assert_eq!(
+        plan_for(&finding, &snapshot, &policy),
+        Err(NoPlan::NoEligibleReplica(all)),
+        "no other broker can lead"
+    );
 }
 
 #[test]
@@ -243,10 +328,15 @@ fn every_reason_against_a_replica_is_reported() {
     for (reason, extra) in [
         ("NotInIsr", "p0..p5 led b1 of 1,2,3 isr 1,3\n"),
         ("LogEndUnknown", "ends p0..p5 1=1000 3=1000\n"),
-        ("Unreachable", "n1 sees b2 late 10ms\nn2 sees b2 late 10ms\n"),
+        (
+            "Unreachable",
+            "n1 sees b2 late 10ms\nn2 sees b2 late 10ms\n",
+        ),
         (
             "MetadataLagging",
-            "n1 metadata b2 lagging 1 records 0\nn2 metadata b2 lagging 1 records 0\nn3 metadata b2 lagging 1 records 0\n",
+            "n1 metadata b2 lagging 1 records 0\n\
+             n2 metadata b2 lagging 1 records 0\n\
+             n3 metadata b2 lagging 1 records 0\n",
         ),
         ("NotActive", "broker b2 rack b fenced\n"),
         ("ExcludedBySetting", "policy never b2\n"),
@@ -254,20 +344,35 @@ fn every_reason_against_a_replica_is_reported() {
         ("StaleMetadata", "ends p0..p5 1=1000 2=1000@8 3=1000\n"),
     ] {
         let choices = show_choices(&plan(&refused(extra)));
-        assert!(choices.contains(&format!("b2 {reason}\n")), "{reason}: {choices}");
+        assert!(
+            choices.contains(&format!("b2 {reason}\n")),
+            "{reason}: {choices}"
+        );
         assert!(choices.contains("b1 FailedBroker\n"), "{choices}");
-        assert!(choices.contains(": b3, "), "{reason}: b3 should lead: {choices}");
+        assert!(
+            choices.contains(": b3, "),
+            "{reason}: b3 should lead: {choices}"
+        );
     }
     let moving = show_choices(&plan(&refused("reassigning p0\n")));
-    assert!(moving.contains("p0: none, Kafka b2\n  b1 FailedBroker\n  b2 Reassigning\n"), "{moving}");
+    assert!(
+        moving.contains("p0: none, Kafka b2\n  b1 FailedBroker\n  b2 Reassigning\n"),
+        "{moving}"
+    );
 }
 
 #[test]
 fn broker_that_lost_leadership_recently_is_the_last_choice() {
     let leads = |extra: &str| show_choices(&plan(&refused(extra)));
     let lately = leads("demoted b2 inc-3 10s\n");
-    assert!(lately.contains(": b3, Kafka b2\n") && !lately.contains(": b2, "), "{lately}");
-    assert!(leads("demoted b2 inc-3 0s\n").contains(": b2, "), "the time is over");
+    assert!(
+        lately.contains(": b3, Kafka b2\n") && !lately.contains(": b2, "),
+        "{lately}"
+    );
+    assert!(
+        leads("demoted b2 inc-3 0s\n").contains(": b2, "),
+        "the time is over"
+    );
     let alone = leads("demoted b2 inc-3 10s\np0..p5 led b1 of 1,2,3 isr 1,2\n");
     assert!(alone.contains(": b2, Kafka b2\n"), "{alone}");
 }
@@ -277,31 +382,64 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
     let mut fixture = refused("").replace("p0..p5", "p0..p9999");
     fixture.push_str("broker b4 rack a\nbroker b5 rack b\n");
     for half in 0..2 {
-        fixture.push_str(&format!("p{}..p{} led b1 of 1,4,5 isr 1,4,5\n", half * 5000, half * 5000 + 2499));
+        fixture.push_str(&format!(
+            "p{}..p{} led b1 of 1,4,5 isr 1,4,5\n",
+            half * 5000,
+            half * 5000 + 2499
+        ));
     }
     let plan = plan(&fixture);
     let leads = |broker: i32| -> usize {
-        let choices = plan.choices.iter().filter(|choice| choice.chosen == Some(BrokerId(broker)));
+        let choices = plan
+            .choices
+            .iter()
+            .filter(|choice| choice.chosen == Some(BrokerId(broker)));
         choices.map(|choice| choice.partitions.len()).sum()
     };
     // b4 is in the same rack as the failed broker, so all others are better.
     assert_eq!([2, 3, 4, 5].map(leads).iter().sum::<usize>(), 10_000);
-    assert!([2, 3].map(leads).iter().all(|leads| (2400..=2600).contains(leads)), "{:?}", [2, 3, 4, 5].map(leads));
+    assert!(
+        [2, 3]
+            .map(leads)
+            .iter()
+            .all(|leads| (2400..=2600).contains(leads)),
+        "{:?}",
+        [2, 3, 4, 5].map(leads)
+    );
     assert!(plan.choices.len() < 40, "{} choices", plan.choices.len());
 }
 
 #[test]
 fn promotion_setting_outweighs_the_score() {
     let preferred = show_choices(&plan(&refused("policy prefer b3\n")));
-    assert!(preferred.contains(": b3, Kafka b2\n") && !preferred.contains(": b2, "), "{preferred}");
+    assert!(
+        preferred.contains(": b3, Kafka b2\n") && !preferred.contains(": b2, "),
+        "{preferred}"
+    );
 }
 
 #[test]
 fn plan_states_the_records_at_risk() {
-    let risky = plan(&refused("ends p0 1=1500 2=1000 3=1000\nends p1 1=1100 2=1000 3=1000\n"));
-    assert_eq!(risky.records_at_risk.iter().map(|risk| risk.records).collect::<Vec<_>>(), [Some(600)]);
+    let risky = plan(&refused(
+        "ends p0 1=1500 2=1000 3=1000\nends p1 1=1100 2=1000 3=1000\n",
+    ));
+    assert_eq!(
+        risky
+            .records_at_risk
+            .iter()
+            .map(|risk| risk.records)
+            .collect::<Vec<_>>(),
+        [Some(600)]
+    );
     let silent = plan(&refused("ends p0 2=1000 3=1000\n"));
-    assert_eq!(silent.records_at_risk.iter().map(|risk| risk.records).collect::<Vec<_>>(), [None]);
+    assert_eq!(
+        silent
+            .records_at_risk
+            .iter()
+            .map(|risk| risk.records)
+            .collect::<Vec<_>>(),
+        [None]
+    );
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! How much producers send to each partition, as the mean of the last one or two days.
 //!
-//! Only the logs of leaders count. A follower also grows while it catches up, and not at all while its disk hangs.
+//! Only the logs of leaders count. A follower also grows while it catches up, and not at all while
+//! its disk hangs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use tanist_model::topology::{PartitionSet, Topology};
 /// Traffic differs between day and night, so a shorter measurement says little.
 const DAY: Duration = Duration::from_hours(24);
 
-/// Log directories are read every 30 s. During a longer gap than this, other brokers may have led the partitions.
+/// Log directories are read every 30 s. During a longer gap than this, other brokers may have led
+/// the partitions.
 const GAP_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -36,15 +38,42 @@ struct Period {
 
 impl DailyTraffic {
     /// Adds the growth of the partitions that a broker has led since its last reading.
-    pub(super) fn note(&mut self, broker: BrokerId, at: Timestamp, dirs: &BrokerLogDirs, topology: &Topology) {
-        let since = |before: Timestamp| Some(at.since(before)).filter(|gap| *gap <= GAP_MAX).unwrap_or_default();
+    pub(super) fn note(
+        &mut self,
+        broker: BrokerId,
+        at: Timestamp,
+        dirs: &BrokerLogDirs,
+        topology: &Topology,
+    ) {
+        let since = |before: Timestamp| {
+            Some(at.since(before))
+                .filter(|gap| *gap <= GAP_MAX)
+                .unwrap_or_default()
+        };
         let newest = self.last_readings.values().map(|(before, _)| *before).max();
-        self.today.measured = self.today.measured.saturating_add(newest.map(since).unwrap_or_default());
-        let leads = |id: &PartitionId| topology.partitions.get(id).is_some_and(|known| known.leader == Some(broker));
-        let led: PartitionSet = dirs.replica_sizes().iter().map(|(id, _)| *id).filter(leads).collect();
+        self.today.measured = self
+            .today
+            .measured
+            .saturating_add(newest.map(since).unwrap_or_default());
+        let leads = |id: &PartitionId| {
+            topology
+                .partitions
+                .get(id)
+                .is_some_and(|known| known.leader == Some(broker))
+        };
+        let led: PartitionSet = dirs
+            .replica_sizes()
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(leads)
+            .collect();
         if let Some((before, led_before)) = self.last_readings.get(&broker) {
             let interval_ms = u64::try_from(since(*before).as_millis()).unwrap_or_default();
-            for (id, bytes_per_s) in dirs.rates().iter().filter(|(id, _)| led.contains(id) && led_before.contains(id)) {
+            for (id, bytes_per_s) in dirs
+                .rates()
+                .iter()
+                .filter(|(id, _)| led.contains(id) && led_before.contains(id))
+            {
                 let bytes = self.today.bytes.entry(*id).or_default();
                 *bytes = bytes.saturating_add(bytes_per_s.saturating_mul(interval_ms) / 1000);
             }
@@ -59,23 +88,33 @@ impl DailyTraffic {
         self.yesterday.measured.saturating_add(self.today.measured)
     }
 
-    /// Returns how much longer this node must measure until it knows a whole day. `None` if it does.
+    /// Returns how much longer this node must measure until it knows a whole day. `None` if it
+    /// does.
     pub fn known_in(&self) -> Option<Duration> {
-        DAY.checked_sub(self.measured()).filter(|left| !left.is_zero())
+        DAY.checked_sub(self.measured())
+            .filter(|left| !left.is_zero())
     }
 
     /// Returns the mean traffic of a partition. During the first day, this is the mean so far.
     pub fn bytes_per_s(&self, partition: &PartitionId) -> u64 {
         let periods = [&self.yesterday, &self.today].into_iter();
-        match periods.filter_map(|period| period.bytes.get(partition).copied()).fold(0, u64::saturating_add) {
+        match periods
+            .filter_map(|period| period.bytes.get(partition).copied())
+            .fold(0, u64::saturating_add)
+        {
             0 => 0,
             bytes => per_second(bytes, self.measured()),
         }
     }
 
-    /// Returns how fast a replica of this size would grow if Kafka deleted nothing. If Kafka deletes records after
-    /// `kept_for`, at least `replica_bytes` have arrived in that time.
-    pub fn arriving_bytes_per_s(&self, partition: &PartitionId, replica_bytes: u64, kept_for: Option<Duration>) -> u64 {
+    /// Returns how fast a replica of this size would grow if Kafka deleted nothing. If Kafka
+    /// deletes records after `kept_for`, at least `replica_bytes` have arrived in that time.
+    pub fn arriving_bytes_per_s(
+        &self,
+        partition: &PartitionId,
+        replica_bytes: u64,
+        kept_for: Option<Duration>,
+    ) -> u64 {
         let by_size = replica_bytes.checked_div(kept_for.map_or(0, |time| time.as_secs()));
         self.bytes_per_s(partition).max(by_size.unwrap_or(0))
     }

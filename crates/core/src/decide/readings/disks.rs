@@ -37,19 +37,32 @@ impl Volume {
 impl Disks {
     /// Returns `None` if the broker reports no volume.
     pub(super) fn new(reading: &LogDirsReading) -> Option<Self> {
-        let mut disks = Self { dirs: Vec::new(), volumes: Vec::new() };
+        let mut disks = Self {
+            dirs: Vec::new(),
+            volumes: Vec::new(),
+        };
         let mut known: Vec<(u64, u64)> = Vec::new();
         for dir in &reading.dirs {
-            let bytes = dir.volume_bytes.filter(|(total, _)| !dir.offline && *total != 0);
+            let bytes = dir
+                .volume_bytes
+                .filter(|(total, _)| !dir.offline && *total != 0);
             // Directories on the same volume report the same bytes.
             let position = bytes.and_then(|bytes| known.iter().position(|other| *other == bytes));
             if let (None, Some((total, free))) = (position, bytes) {
                 known.push((total, free));
-                disks.volumes.push(Volume { total, used: total.saturating_sub(free) });
+                disks.volumes.push(Volume {
+                    total,
+                    used: total.saturating_sub(free),
+                });
             }
-            let volume = position.or_else(|| bytes.and_then(|_| disks.volumes.len().checked_sub(1)));
+            let volume =
+                position.or_else(|| bytes.and_then(|_| disks.volumes.len().checked_sub(1)));
             let takes_replicas = !dir.offline && dir.cordoned != Some(true);
-            disks.dirs.push(LogDir { volume, replicas: 0, takes_replicas });
+            disks.dirs.push(LogDir {
+                volume,
+                replicas: 0,
+                takes_replicas,
+            });
         }
         for dir in reading.replica_dirs.values() {
             if let Some(dir) = disks.dirs.get_mut(*dir) {
@@ -75,16 +88,26 @@ impl Disks {
 
     /// Returns the use of the fullest volume.
     pub fn percent(&self) -> u16 {
-        self.volumes.iter().map(|volume| volume.percent()).max().unwrap_or(0)
+        self.volumes
+            .iter()
+            .map(|volume| volume.percent())
+            .max()
+            .unwrap_or(0)
     }
 
-    /// Adds a replica where Kafka would create it, and returns the position of that directory. Kafka chooses the one with
-    /// the fewest replicas, however full it is (`LogManager.nextLogDirs`).
+    /// Adds a replica where Kafka would create it, and returns the position of that directory.
+    /// Kafka chooses the one with the fewest replicas, however full it is
+    /// (`LogManager.nextLogDirs`).
     pub fn add(&mut self, bytes: u64) -> Option<usize> {
         let free = |dir: &LogDir| Some(self.volumes.get(dir.volume?)?.free());
-        let open = self.dirs.iter().enumerate().filter(|(_, dir)| dir.takes_replicas);
+        let open = self
+            .dirs
+            .iter()
+            .enumerate()
+            .filter(|(_, dir)| dir.takes_replicas);
         // Among equal ones, expect the worst.
-        let (position, _) = open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;
+        let (position, _) =
+            open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;
         let dir = self.dirs.get_mut(position)?;
         dir.replicas += 1;
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
@@ -95,7 +118,9 @@ impl Disks {
 
     /// Removes a replica from the directory at this position.
     pub fn remove(&mut self, dir: usize, bytes: u64) {
-        let Some(dir) = self.dirs.get_mut(dir) else { return };
+        let Some(dir) = self.dirs.get_mut(dir) else {
+            return;
+        };
         // Replicas are counted only if the broker has several directories.
         dir.replicas = dir.replicas.saturating_sub(1);
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
@@ -103,8 +128,8 @@ impl Disks {
         }
     }
 
-    /// Returns how many bytes of new replicas fit before a volume is fuller than `percent_max`, if all replicas have the
-    /// same size. Counts at most `replicas_max` of them.
+    /// Returns how many bytes of new replicas fit before a volume is fuller than `percent_max`, if
+    /// all replicas have the same size. Counts at most `replicas_max` of them.
     pub fn room(mut self, replica_bytes: u64, percent_max: u8, replicas_max: usize) -> u64 {
         let mut room = 0_u64;
         for _ in 0..replicas_max {

@@ -20,8 +20,8 @@ pub struct BrokerLogDirs {
     certain_replicas: Option<CertainReplicas>,
 }
 
-/// A broker with several log directories tells the controllers where it has put a new replica. For 500 new partitions,
-/// this took up to 9 s.
+/// A broker with several log directories tells the controllers where it has put a new replica. For
+/// 500 new partitions, this took up to 9 s.
 const DIRECTORY_REPORTED_AFTER: Duration = Duration::from_secs(300);
 
 /// The replicas whose log directory the controllers certainly know.
@@ -37,16 +37,30 @@ impl CertainReplicas {
     fn new(reading: &LogDirsReading, before: Option<&Self>) -> Self {
         let all = || reading.replica_bytes.keys().copied().collect();
         let still_there = |set: &PartitionSet| {
-            set.iter().filter(|id| reading.replica_bytes.contains_key(id)).collect::<PartitionSet>()
+            set.iter()
+                .filter(|id| reading.replica_bytes.contains_key(id))
+                .collect::<PartitionSet>()
         };
         let Some(before) = before else {
-            return Self { certain: Arc::default(), waiting: all(), since: reading.sent_at };
+            return Self {
+                certain: Arc::default(),
+                waiting: all(),
+                since: reading.sent_at,
+            };
         };
         let waiting = still_there(&before.waiting);
         if reading.sent_at.since(before.since) < DIRECTORY_REPORTED_AFTER {
-            return Self { certain: Arc::new(still_there(&before.certain)), waiting, since: before.since };
+            return Self {
+                certain: Arc::new(still_there(&before.certain)),
+                waiting,
+                since: before.since,
+            };
         }
-        Self { certain: Arc::new(waiting), waiting: all(), since: reading.sent_at }
+        Self {
+            certain: Arc::new(waiting),
+            waiting: all(),
+            since: reading.sent_at,
+        }
     }
 }
 
@@ -56,7 +70,8 @@ impl BrokerLogDirs {
         Self {
             reading: reading.clone(),
             bytes_per_s: before.and_then(|before| before.rates_until(reading)),
-            certain_replicas: (reading.dirs.len() != 1).then(|| CertainReplicas::new(reading, before_certain)),
+            certain_replicas: (reading.dirs.len() != 1)
+                .then(|| CertainReplicas::new(reading, before_certain)),
         }
     }
 
@@ -65,7 +80,11 @@ impl BrokerLogDirs {
         if interval < RATE_INTERVAL_MIN {
             return self.bytes_per_s.clone();
         }
-        let mut known = self.bytes_per_s.iter().flat_map(|rates| rates.iter()).peekable();
+        let mut known = self
+            .bytes_per_s
+            .iter()
+            .flat_map(|rates| rates.iter())
+            .peekable();
         let mut rates = Vec::new();
         for (id, size) in &fresh.replica_bytes {
             while known.next_if(|(before, _)| before < id).is_some() {}
@@ -83,7 +102,10 @@ impl BrokerLogDirs {
     }
 
     /// Returns the reading after replicas have arrived with these sizes, or have left (`None`).
-    pub fn with_replicas(&self, sizes: impl IntoIterator<Item = (PartitionId, Option<u64>)>) -> Self {
+    pub fn with_replicas(
+        &self,
+        sizes: impl IntoIterator<Item = (PartitionId, Option<u64>)>,
+    ) -> Self {
         let mut after = self.clone();
         let mut disks = self.disks();
         for (id, size) in sizes {
@@ -95,7 +117,10 @@ impl BrokerLogDirs {
             let Some(size) = size else { continue };
             after.reading.replica_bytes.insert(id, size);
             let dir = disks.as_mut().and_then(|disks| disks.add(size));
-            after.reading.replica_dirs.extend(dir.filter(|_| 1 < self.dirs().len()).map(|dir| (id, dir)));
+            after
+                .reading
+                .replica_dirs
+                .extend(dir.filter(|_| 1 < self.dirs().len()).map(|dir| (id, dir)));
         }
         for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
             let volume = disks.as_ref().and_then(|disks| disks.volume(position));
@@ -104,9 +129,12 @@ impl BrokerLogDirs {
         after
     }
 
-    /// Returns the replicas whose log directory is certainly in Kafka's metadata. `None` means all of them.
+    /// Returns the replicas whose log directory is certainly in Kafka's metadata. `None` means all
+    /// of them.
     pub fn certain_replicas(&self) -> Option<&Arc<PartitionSet>> {
-        self.certain_replicas.as_ref().map(|replicas| &replicas.certain)
+        self.certain_replicas
+            .as_ref()
+            .map(|replicas| &replicas.certain)
     }
 
     /// Returns how full the volumes are. `None` if the broker does not report them.
@@ -116,7 +144,11 @@ impl BrokerLogDirs {
 
     /// Returns the position of the directory with this replica.
     pub fn dir_of(&self, partition: &PartitionId) -> usize {
-        self.reading.replica_dirs.get(partition).copied().unwrap_or(0)
+        self.reading
+            .replica_dirs
+            .get(partition)
+            .copied()
+            .unwrap_or(0)
     }
 
     pub fn dirs(&self) -> &[LogDirState] {
@@ -127,7 +159,8 @@ impl BrokerLogDirs {
         u32::try_from(self.dirs().iter().filter(|dir| dir.offline).count()).unwrap_or(u32::MAX)
     }
 
-    /// Returns whether all log directories are cordoned. Kafka then refuses every replica list that names the broker.
+    /// Returns whether all log directories are cordoned. Kafka then refuses every replica list that
+    /// names the broker.
     pub fn all_cordoned(&self) -> bool {
         !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
     }
@@ -142,11 +175,20 @@ impl BrokerLogDirs {
 
     /// Returns the size of each replica.
     pub fn replica_sizes(&self) -> BrokerValues<u64> {
-        Arc::new(self.reading.replica_bytes.iter().map(|(id, bytes)| (*id, *bytes)).collect())
+        Arc::new(
+            self.reading
+                .replica_bytes
+                .iter()
+                .map(|(id, bytes)| (*id, *bytes))
+                .collect(),
+        )
     }
 
     pub fn total_replica_bytes(&self) -> u64 {
-        self.reading.replica_bytes.values().fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
+        self.reading
+            .replica_bytes
+            .values()
+            .fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
     }
 
     /// Returns the growth of each replica in bytes per second. Empty before the second reading.
@@ -166,11 +208,25 @@ impl BrokerLogDirs {
         self.bytes_per_s.is_some() && oldest <= self.reading.sent_at
     }
 
-    /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before the second reading.
-    pub(super) fn led_growth_bytes_per_s(&self, broker: BrokerId, topology: &Topology) -> Option<u64> {
-        let led =
-            |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(broker));
+    /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before
+    /// the second reading.
+    pub(super) fn led_growth_bytes_per_s(
+        &self,
+        broker: BrokerId,
+        topology: &Topology,
+    ) -> Option<u64> {
+        let led = |id: &PartitionId| {
+            topology
+                .partitions
+                .get(id)
+                .is_some_and(|partition| partition.leader == Some(broker))
+        };
         let rates = self.bytes_per_s.as_ref()?;
-        Some(rates.iter().filter(|(id, _)| led(id)).fold(0, |sum, (_, rate)| sum.saturating_add(*rate)))
+        Some(
+            rates
+                .iter()
+                .filter(|(id, _)| led(id))
+                .fold(0, |sum, (_, rate)| sum.saturating_add(*rate)),
+        )
     }
 }

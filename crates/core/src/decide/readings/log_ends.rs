@@ -1,6 +1,7 @@
 //! The log end offsets of one broker's replicas, and how fast each log grows.
 //!
-//! The offsets are in a shared list, so snapshots do not have to copy them while all of them are recent.
+//! The offsets are in a shared list, so snapshots do not have to copy them while all of them are
+//! recent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tanist_model::per_replica::BrokerValues;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology};
 
-/// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes the rate too much.
+/// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes
+/// the rate too much.
 pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,7 +29,8 @@ pub struct BrokerLogEnds {
     records_per_s: BrokerValues<u64>,
 }
 
-/// A log without a record for this long is idle. A shorter gap can come from a failure, which stalls producers.
+/// A log without a record for this long is idle. A shorter gap can come from a failure, which
+/// stalls producers.
 pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
 
 /// The newest reading of one replica.
@@ -49,20 +52,32 @@ pub(in crate::decide) struct Growth {
     pub(in crate::decide) grew_after: Option<Timestamp>,
     /// It has had its present end since this time.
     pub(in crate::decide) still_since: Timestamp,
-    /// Whether it last grew between two readings of its present leader epoch. Other growth may be the work of an earlier leader.
+    /// Whether it last grew between two readings of its present leader epoch. Other growth may be
+    /// the work of an earlier leader.
     is_of_present_epoch: bool,
-    /// Like `grew_after`, for several records a second. The very last growth can be slower, if writes stop just after a reading.
+    /// Like `grew_after`, for several records a second. The very last growth can be slower, if
+    /// writes stop just after a reading.
     pub(in crate::decide) grew_fast_after: Option<Timestamp>,
 }
 
 impl ReplicaLogEnd {
     pub(in crate::decide) fn has_grown_after(&self, time: Timestamp) -> bool {
-        self.growth.grew_after.is_some_and(|grew_after| grew_after >= time)
+        self.growth
+            .grew_after
+            .is_some_and(|grew_after| grew_after >= time)
     }
 
-    /// Returns whether the replica has got records from the present leader of its partition after this time.
-    pub(in crate::decide) fn has_copied_after(&self, time: Timestamp, partition: &Partition) -> bool {
-        let follows_present_leader = self.end.leader_epoch.is_none_or(|epoch| epoch == partition.leader_epoch);
+    /// Returns whether the replica has got records from the present leader of its partition after
+    /// this time.
+    pub(in crate::decide) fn has_copied_after(
+        &self,
+        time: Timestamp,
+        partition: &Partition,
+    ) -> bool {
+        let follows_present_leader = self
+            .end
+            .leader_epoch
+            .is_none_or(|epoch| epoch == partition.leader_epoch);
         follows_present_leader && self.growth.is_of_present_epoch && self.has_grown_after(time)
     }
 
@@ -75,12 +90,19 @@ impl ReplicaLogEnd {
     fn growth_until(&self, fresh: &Self) -> Growth {
         let is_same_epoch = fresh.end.leader_epoch == self.end.leader_epoch;
         if fresh.end.offset <= self.end.offset {
-            return Growth { is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch, ..self.growth };
+            return Growth {
+                is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch,
+                ..self.growth
+            };
         }
 
         let is_steady = self.growth.grew_after.is_some() && self.still_for() < READING_GAP_MIN;
         Growth {
-            steady_since: if is_steady { self.growth.steady_since } else { self.requested_at },
+            steady_since: if is_steady {
+                self.growth.steady_since
+            } else {
+                self.requested_at
+            },
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,
             is_of_present_epoch: is_same_epoch,
@@ -114,12 +136,18 @@ impl BrokerLogEnds {
         let mut fresh = rows.peekable();
         let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
         for known in self.replicas() {
-            merged.extend(std::iter::from_fn(|| fresh.next_if(|row| row.id < known.id)));
-            let same = fresh.next_if(|row| row.id == known.id).filter(|row| known.requested_at <= row.requested_at);
+            merged.extend(std::iter::from_fn(|| {
+                fresh.next_if(|row| row.id < known.id)
+            }));
+            let same = fresh
+                .next_if(|row| row.id == known.id)
+                .filter(|row| known.requested_at <= row.requested_at);
             merged.push(match same {
-                Some(row) => {
-                    ReplicaLogEnd { records_per_s: growth_rate(&known, &row), growth: known.growth_until(&row), ..row }
-                }
+                Some(row) => ReplicaLogEnd {
+                    records_per_s: growth_rate(&known, &row),
+                    growth: known.growth_until(&row),
+                    ..row
+                },
                 None => known,
             });
         }
@@ -130,7 +158,10 @@ impl BrokerLogEnds {
     /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
     pub(super) fn retain_replicas(&mut self, broker: BrokerId, topology: &Topology) {
         let is_hosted = |row: &ReplicaLogEnd| {
-            topology.partitions.get(&row.id).is_some_and(|partition| partition.replicas.contains(&broker))
+            topology
+                .partitions
+                .get(&row.id)
+                .is_some_and(|partition| partition.replicas.contains(&broker))
         };
         let kept: Vec<ReplicaLogEnd> = self.replicas().filter(is_hosted).collect();
         self.replace(&kept);
@@ -138,21 +169,45 @@ impl BrokerLogEnds {
 
     pub(in crate::decide) fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
         let mut rates = self.records_per_s.iter().peekable();
-        self.log_ends.iter().zip(&self.requested_at).zip(&self.growth).map(move |(((id, end), at), growth)| {
-            let rate = rates.next_if(|(of, _)| of == id).map_or(0, |(_, rate)| *rate);
-            ReplicaLogEnd { id: *id, end: *end, requested_at: *at, records_per_s: rate, growth: *growth }
-        })
+        self.log_ends
+            .iter()
+            .zip(&self.requested_at)
+            .zip(&self.growth)
+            .map(move |(((id, end), at), growth)| {
+                let rate = rates
+                    .next_if(|(of, _)| of == id)
+                    .map_or(0, |(_, rate)| *rate);
+                ReplicaLogEnd {
+                    id: *id,
+                    end: *end,
+                    requested_at: *at,
+                    records_per_s: rate,
+                    growth: *growth,
+                }
+            })
     }
 
     fn replace(&mut self, rows: &[ReplicaLogEnd]) {
-        let rates =
-            Arc::new(rows.iter().filter(|row| 0 < row.records_per_s).map(|row| (row.id, row.records_per_s)).collect());
+        let rates = Arc::new(
+            rows.iter()
+                .filter(|row| 0 < row.records_per_s)
+                .map(|row| (row.id, row.records_per_s))
+                .collect(),
+        );
         *self = Self {
             log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
             requested_at: rows.iter().map(|row| row.requested_at).collect(),
             growth: rows.iter().map(|row| row.growth).collect(),
-            oldest: rows.iter().map(|row| row.requested_at).min().unwrap_or_default(),
-            newest: rows.iter().map(|row| row.requested_at).max().unwrap_or_default(),
+            oldest: rows
+                .iter()
+                .map(|row| row.requested_at)
+                .min()
+                .unwrap_or_default(),
+            newest: rows
+                .iter()
+                .map(|row| row.requested_at)
+                .max()
+                .unwrap_or_default(),
             records_per_s: rates,
         };
     }
@@ -169,19 +224,28 @@ impl BrokerLogEnds {
         if self.newest < oldest {
             return BrokerValues::default();
         }
-        let recent = self.log_ends.iter().zip(&self.requested_at).filter(|(_, requested_at)| oldest <= **requested_at);
+        let recent = self
+            .log_ends
+            .iter()
+            .zip(&self.requested_at)
+            .filter(|(_, requested_at)| oldest <= **requested_at);
         Arc::new(recent.map(|(end, _)| *end).collect())
     }
 
     /// Returns the log end of one replica, and when it was requested.
     pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
-        let index = self.log_ends.binary_search_by_key(partition, |(id, _)| *id).ok()?;
+        let index = self
+            .log_ends
+            .binary_search_by_key(partition, |(id, _)| *id)
+            .ok()?;
         Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
     }
 
     /// Returns for how long the readings have shown the same end of one replica.
     pub fn still_for(&self, partition: &PartitionId) -> Option<Duration> {
-        self.replicas().find(|replica| replica.id == *partition).map(|replica| replica.still_for())
+        self.replicas()
+            .find(|replica| replica.id == *partition)
+            .map(|replica| replica.still_for())
     }
 
     /// Returns how fast each log grew in the newest interval in which it grew.
@@ -190,14 +254,19 @@ impl BrokerLogEnds {
     }
 }
 
-/// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader fails.
+/// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader
+/// fails.
 fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
     let interval = fresh.requested_at.since(known.requested_at);
     let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
     if gained == 0 && fresh.requested_at.since(known.growth.still_since) >= IDLE_AFTER {
         return 0;
     }
-    if interval < RATE_INTERVAL_MIN || gained == 0 { known.records_per_s } else { per_second(gained, interval) }
+    if interval < RATE_INTERVAL_MIN || gained == 0 {
+        known.records_per_s
+    } else {
+        per_second(gained, interval)
+    }
 }
 
 pub(super) fn per_second(gained: u64, span: Duration) -> u64 {

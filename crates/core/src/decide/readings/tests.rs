@@ -1,7 +1,9 @@
 //! Tests of the readings.
 
 use super::*;
-use crate::decide::fixture::{PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading};
+use crate::decide::fixture::{
+    PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading,
+};
 use tanist_model::ids::{LeaderEpoch, Offset};
 use tanist_model::observation::LogEnd;
 
@@ -10,11 +12,19 @@ fn at(ms: u64) -> Timestamp {
 }
 
 fn leader(readings: &Readings) -> (Option<BrokerId>, LeaderEpoch) {
-    let partition = &readings.topology.as_ref().expect("metadata").topology.partitions[&partition(0)];
+    let partition = &readings
+        .topology
+        .as_ref()
+        .expect("metadata")
+        .topology
+        .partitions[&partition(0)];
     (partition.leader, partition.leader_epoch)
 }
 
-const MOVED: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\np0..p5 led b2 of 1,2,3 isr 2,3 min 2 e 8\n";
+const MOVED: &str = "broker b1 rack a\n\
+                     broker b2 rack b\n\
+                     broker b3 rack c\n\
+                     p0..p5 led b2 of 1,2,3 isr 2,3 min 2 e 8\n";
 
 #[test]
 fn older_leader_epoch_does_not_undo_an_election() {
@@ -30,13 +40,32 @@ fn metadata_answer_older_than_the_last_one_is_ignored() {
     readings.note_topology(&topology_reading(PLAIN, at(2)));
     let fewer = PLAIN.replace("p0..p5", "p0..p1");
     readings.note_topology(&topology_reading(&fewer, at(1)));
-    assert_eq!(readings.topology.expect("metadata").topology.partitions.len(), 6);
+    assert_eq!(
+        readings
+            .topology
+            .expect("metadata")
+            .topology
+            .partitions
+            .len(),
+        6
+    );
 }
 
 #[test]
 fn answer_for_some_partitions_keeps_the_other_log_ends() {
     let reading = |sent_at, number, offset| {
-        offsets_reading(2, sent_at, [(partition(number), LogEnd { offset: Offset(offset), leader_epoch: None })].into())
+        offsets_reading(
+            2,
+            sent_at,
+            [(
+                partition(number),
+                LogEnd {
+                    offset: Offset(offset),
+                    leader_epoch: None,
+                },
+            )]
+            .into(),
+        )
     };
     let mut readings = Readings::default();
     readings.note_offsets(&reading(at(1), 0, 10));
@@ -44,7 +73,9 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
     readings.note_offsets(&reading(at(2), 1, 19));
     let since = |ms| -> Vec<(i32, u64)> {
         let ends = readings.log_ends[&BrokerId(2)].since(at(ms));
-        ends.iter().map(|(id, end)| (id.number, end.offset.0)).collect()
+        ends.iter()
+            .map(|(id, end)| (id.number, end.offset.0))
+            .collect()
     };
     assert_eq!(since(1), [(0, 10), (1, 20)]);
     assert_eq!(since(2), [(1, 20)], "the newer of two readings counts");
@@ -53,16 +84,26 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
 
 #[test]
 fn log_ends_of_deleted_topics_are_dropped() {
-    let end = LogEnd { offset: Offset(5), leader_epoch: None };
+    let end = LogEnd {
+        offset: Offset(5),
+        leader_epoch: None,
+    };
     let mut readings = Readings::default();
     let reading_of = |numbers: std::ops::RangeInclusive<i32>| {
-        offsets_reading(2, at(1), numbers.map(|number| (partition(number), end)).collect())
+        offsets_reading(
+            2,
+            at(1),
+            numbers.map(|number| (partition(number), end)).collect(),
+        )
     };
     readings.note_topology(&topology_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
     let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
     assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
-    readings.note_topology(&topology_reading(&format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"), at(2)));
+    readings.note_topology(&topology_reading(
+        &format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"),
+        at(2),
+    ));
     readings.note_offsets(&reading_of(6..=6));
     assert_eq!(count(&readings), 7);
 }
@@ -71,23 +112,40 @@ fn log_ends_of_deleted_topics_are_dropped() {
 fn last_growth_rate_is_kept_when_a_log_stops_growing() {
     let mut readings = Readings::default();
     let mut rate = |ms, offset| {
-        let log_ends = [(partition(0), LogEnd { offset: Offset(offset), leader_epoch: None })].into();
+        let log_ends = [(
+            partition(0),
+            LogEnd {
+                offset: Offset(offset),
+                leader_epoch: None,
+            },
+        )]
+        .into();
         readings.note_offsets(&offsets_reading(2, at(ms), log_ends));
-        readings.log_ends[&BrokerId(2)].rates().first().map(|(_, rate)| *rate)
+        readings.log_ends[&BrokerId(2)]
+            .rates()
+            .first()
+            .map(|(_, rate)| *rate)
     };
     assert_eq!(rate(1000, 10), None);
     assert_eq!(rate(6000, 5010), Some(1000));
     assert_eq!(rate(6300, 5011), Some(1000), "the interval is too short");
     assert_eq!(rate(8300, 5012), Some(1), "slow growth is not zero");
     assert_eq!(rate(10_300, 7012), Some(1000));
-    assert_eq!(rate(15_300, 7012), Some(1000), "no growth, as after a leader failure");
+    assert_eq!(
+        rate(15_300, 7012),
+        Some(1000),
+        "no growth, as after a leader failure"
+    );
     assert_eq!(rate(20_300, 5), Some(1000), "the log was truncated");
 }
 
 #[test]
 fn incoming_bytes_need_two_log_dir_readings() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(&format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"), at(1)));
+    readings.note_topology(&topology_reading(
+        &format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"),
+        at(1),
+    ));
     let mut usage = |ms, broker, sizes: [u64; 2]| {
         let bytes = [(partition(0), sizes[0]), (partition(6), sizes[1])].into();
         readings.note_log_dirs(&log_dirs_reading(broker, at(ms), Vec::new(), bytes));
@@ -95,7 +153,11 @@ fn incoming_bytes_need_two_log_dir_readings() {
     };
     assert_eq!(usage(1000, 1, [100, 1000]), (1100, None));
     assert_eq!(usage(11_000, 1, [50_100, 2000]), (52_100, Some(5000)));
-    assert_eq!(usage(21_000, 1, [10, 2000]), (2010, Some(5000)), "a deleted segment hides the growth");
+    assert_eq!(
+        usage(21_000, 1, [10, 2000]),
+        (2010, Some(5000)),
+        "a deleted segment hides the growth"
+    );
     assert_eq!(usage(31_000, 1, [10, 2000]), (2010, Some(0)));
     usage(1000, 2, [100, 1000]);
     assert_eq!(usage(11_000, 2, [100, 41_000]), (41_100, Some(4000)));
@@ -105,11 +167,32 @@ fn incoming_bytes_need_two_log_dir_readings() {
 fn loads_count_leaders_replicas_and_shared_isrs() {
     let loads = broker_loads(&parse(&format!("{PLAIN}p6 led b1 of 1 isr 1\n")).0.topology);
     let of = |broker| loads[&BrokerId(broker)];
-    assert_eq!((of(1).partitions_led, of(1).replicas, of(1).shared_isrs), (7, 7, 6));
-    assert_eq!([1, 2, 3].map(|broker| of(broker).internal_partitions_led), [0; 3]);
-    let own = broker_loads(&parse(&format!("{PLAIN}p0..p3 led b2 of 1,2,3 isr 1,2,3 internal\n")).0.topology);
-    assert_eq!((own[&BrokerId(2)].partitions_led, own[&BrokerId(2)].internal_partitions_led), (4, 4));
-    assert_eq!((of(2).partitions_led, of(2).replicas, of(2).shared_isrs), (0, 6, 6));
+    assert_eq!(
+        (of(1).partitions_led, of(1).replicas, of(1).shared_isrs),
+        (7, 7, 6)
+    );
+    assert_eq!(
+        [1, 2, 3].map(|broker| of(broker).internal_partitions_led),
+        [0; 3]
+    );
+    let own = broker_loads(
+        &parse(&format!(
+            "{PLAIN}p0..p3 led b2 of 1,2,3 isr 1,2,3 internal\n"
+        ))
+        .0
+        .topology,
+    );
+    assert_eq!(
+        (
+            own[&BrokerId(2)].partitions_led,
+            own[&BrokerId(2)].internal_partitions_led
+        ),
+        (4, 4)
+    );
+    assert_eq!(
+        (of(2).partitions_led, of(2).replicas, of(2).shared_isrs),
+        (0, 6, 6)
+    );
 }
 
 #[test]
@@ -119,10 +202,16 @@ fn newer_metadata_shows_which_moves_have_ended() {
         let mut readings = Readings::default();
         readings.note_reassignments(
             at(2),
-            &[0, 1, 9].map(|number| (partition(number), OngoingReassignment::default())).into(),
+            &[0, 1, 9]
+                .map(|number| (partition(number), OngoingReassignment::default()))
+                .into(),
         );
         readings.note_topology(&topology_reading(&cluster, read_at));
-        readings.moving_partitions().into_iter().map(|id| id.number).collect::<Vec<_>>()
+        readings
+            .moving_partitions()
+            .into_iter()
+            .map(|id| id.number)
+            .collect::<Vec<_>>()
     };
     assert_eq!(moving(at(1)), [0, 1, 9]);
     assert_eq!(moving(at(3)), [1], "a replica is not in sync yet");
@@ -135,51 +224,112 @@ fn writes_wait_for_followers_that_stop_copying() {
     let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
         let sent_at = at(1000 * seconds);
         for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
-            let end = LogEnd { offset: Offset(offset), leader_epoch: None };
+            let end = LogEnd {
+                offset: Offset(offset),
+                leader_epoch: None,
+            };
             let led = (broker == BrokerId(1)).then_some((partition(0), Offset(high_watermark)));
-            let (log_ends, high_watermarks) = ([(partition(0), end)].into(), led.into_iter().collect());
-            readings.note_offsets(&OffsetsReading { broker, sent_at, log_ends, high_watermarks });
+            let (log_ends, high_watermarks) =
+                ([(partition(0), end)].into(), led.into_iter().collect());
+            readings.note_offsets(&OffsetsReading {
+                broker,
+                sent_at,
+                log_ends,
+                high_watermarks,
+            });
         }
-        readings.partitions_that_wait().flat_map(|waiting| waiting.followers).collect::<Vec<_>>()
+        readings
+            .partitions_that_wait()
+            .flat_map(|waiting| waiting.followers)
+            .collect::<Vec<_>>()
     };
     assert_eq!(waits(&mut readings, 0, [100, 100, 100], 100), []);
     // The leader has just got a record. The followers may fetch it in a moment.
     assert_eq!(waits(&mut readings, 5, [101, 100, 100], 100), []);
-    assert_eq!(waits(&mut readings, 10, [200, 100, 150], 100), [BrokerId(2)]);
-    assert_eq!(waits(&mut readings, 15, [300, 250, 150], 150), [], "the high watermark moves");
-    assert_eq!(waits(&mut readings, 20, [300, 250, 150], 150), [BrokerId(3)]);
+    assert_eq!(
+        waits(&mut readings, 10, [200, 100, 150], 100),
+        [BrokerId(2)]
+    );
+    assert_eq!(
+        waits(&mut readings, 15, [300, 250, 150], 150),
+        [],
+        "the high watermark moves"
+    );
+    assert_eq!(
+        waits(&mut readings, 20, [300, 250, 150], 150),
+        [BrokerId(3)]
+    );
     assert_eq!(waits(&mut readings, 25, [300, 300, 300], 299), []);
     // Both have the last record, but the leader does not learn it.
-    assert_eq!(waits(&mut readings, 30, [300, 300, 300], 299), [BrokerId(2), BrokerId(3)]);
+    assert_eq!(
+        waits(&mut readings, 30, [300, 300, 300], 299),
+        [BrokerId(2), BrokerId(3)]
+    );
     assert_eq!(waits(&mut readings, 35, [300, 300, 300], 300), []);
 }
 
 #[test]
 fn lost_records_are_noticed() {
-    let led_by = |leader: i32| format!("broker b1\nbroker b2\np0 led b{leader} of 1,2 isr {leader} min 1\n");
-    // Each round is the number of the leader, the log ends of both brokers if they answer, and what is lost afterwards.
+    let led_by =
+        |leader: i32| format!("broker b1\nbroker b2\np0 led b{leader} of 1,2 isr {leader} min 1\n");
+    // Each round is the number of the leader, the log ends of both brokers if they answer, and what
+    // is lost afterwards.
     let check = |rounds: &[(i32, [Option<u64>; 2], u64)]| {
         let mut readings = Readings::default();
         for (number, (leader, ends, lost)) in rounds.iter().enumerate() {
             let sent_at = at(5000 * (u64::try_from(number).unwrap() + 1));
             readings.note_topology(&topology_reading(&led_by(*leader), sent_at));
             for (broker, offset) in [1, 2].into_iter().zip(ends) {
-                let Some(offset) = offset.map(Offset) else { continue };
+                let Some(offset) = offset.map(Offset) else {
+                    continue;
+                };
                 let led = (broker == *leader).then_some((partition(0), offset));
-                let log_ends = [(partition(0), LogEnd { offset, leader_epoch: None })].into();
+                let log_ends = [(
+                    partition(0),
+                    LogEnd {
+                        offset,
+                        leader_epoch: None,
+                    },
+                )]
+                .into();
                 let high_watermarks = led.into_iter().collect();
-                readings.note_offsets(&OffsetsReading { broker: BrokerId(broker), sent_at, log_ends, high_watermarks });
+                readings.note_offsets(&OffsetsReading {
+                    broker: BrokerId(broker),
+                    sent_at,
+                    log_ends,
+                    high_watermarks,
+                });
             }
-            let records: u64 = readings.lost_records.values().map(|loss| loss.records).sum();
+            let records: u64 = readings
+                .lost_records
+                .values()
+                .map(|loss| loss.records)
+                .sum();
             assert_eq!(records, *lost, "round {number} of {rounds:?}");
         }
     };
     // An unclean election: 500 records are missing.
-    check(&[(1, [Some(1500), Some(1000)], 0), (2, [None, Some(1000)], 500), (2, [Some(1000), Some(1000)], 500)]);
+    check(&[
+        (1, [Some(1500), Some(1000)], 0),
+        (2, [None, Some(1000)], 500),
+        (2, [Some(1000), Some(1000)], 500),
+    ]);
     // Producers have already sent more than that again.
-    check(&[(1, [Some(1500), Some(1000)], 0), (1, [None, Some(1000)], 0), (2, [None, Some(9000)], 500)]);
+    check(&[
+        (1, [Some(1500), Some(1000)], 0),
+        (1, [None, Some(1000)], 0),
+        (2, [None, Some(9000)], 500),
+    ]);
     // The only copy comes back on an empty disk.
-    check(&[(1, [Some(1500), None], 0), (1, [None, None], 0), (1, [Some(0), None], 1500)]);
+    check(&[
+        (1, [Some(1500), None], 0),
+        (1, [None, None], 0),
+        (1, [Some(0), None], 1500),
+    ]);
     // A follower catches up, and takes over.
-    check(&[(1, [Some(1500), Some(1000)], 0), (2, [Some(1600), Some(1600)], 0), (1, [Some(1700), Some(1600)], 0)]);
+    check(&[
+        (1, [Some(1500), Some(1000)], 0),
+        (2, [Some(1600), Some(1600)], 0),
+        (1, [Some(1700), Some(1600)], 0),
+    ]);
 }

@@ -1,7 +1,8 @@
 //! Finds followers whose replication throttle (KIP-73) is used up by what producers write.
 //!
-//! Kafka does not throttle a follower that is in sync. But in a new leader epoch, a follower knows that only from its first fetch,
-//! and the throttle holds that fetch back. Writes with acks=all then wait until the follower leaves the ISR.
+//! Kafka does not throttle a follower that is in sync. But in a new leader epoch, a follower knows
+//! that only from its first fetch, and the throttle holds that fetch back. Writes with acks=all
+//! then wait until the follower leaves the ISR.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,31 +18,49 @@ pub(super) struct ThrottledFetches {
 }
 
 impl Readings {
-    /// Returns the brokers whose throttle is used up, with the topics in which they have throttled in-sync replicas.
+    /// Returns the brokers whose throttle is used up, with the topics in which they have throttled
+    /// in-sync replicas.
     pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, BTreeSet<TopicId>> {
         let [_, setting] = THROTTLE_RATES;
-        let limit_of = |broker| self.broker_settings.get(broker)?.effective.get(setting)?.parse::<u64>().ok();
+        let limit_of = |broker| {
+            self.broker_settings
+                .get(broker)?
+                .effective
+                .get(setting)?
+                .parse::<u64>()
+                .ok()
+        };
 
-        let exhausted = self
-            .throttled_fetches
-            .iter()
-            .filter(|(broker, fetches)| limit_of(*broker).is_some_and(|limit| fetches.bytes_per_s >= limit));
-        exhausted.map(|(broker, fetches)| (*broker, fetches.topics.clone())).collect()
+        let exhausted = self.throttled_fetches.iter().filter(|(broker, fetches)| {
+            limit_of(*broker).is_some_and(|limit| fetches.bytes_per_s >= limit)
+        });
+        exhausted
+            .map(|(broker, fetches)| (*broker, fetches.topics.clone()))
+            .collect()
     }
 
-    /// This reads all throttled partitions, so it runs once for each reading of the settings, and not for each decision.
+    /// This reads all throttled partitions, so it runs once for each reading of the settings, and
+    /// not for each decision.
     pub(super) fn sum_throttled_fetches(&self) -> BTreeMap<BrokerId, ThrottledFetches> {
         let mut sums: BTreeMap<BrokerId, ThrottledFetches> = BTreeMap::new();
-        let Some(topology) = self.topology() else { return sums };
+        let Some(topology) = self.topology() else {
+            return sums;
+        };
         let [_, setting] = THROTTLED_REPLICAS;
 
         for (topic, settings) in self.topic_settings.iter() {
-            let Some(named) = settings.get(setting).filter(|named| !named.is_empty()) else { continue };
+            let Some(named) = settings.get(setting).filter(|named| !named.is_empty()) else {
+                continue;
+            };
             let named: BTreeSet<&str> = named.split(',').collect();
             for (id, partition) in topology.partitions_of(*topic) {
-                let growth = partition.leader.and_then(|leader| self.log_dirs.get(&leader)?.rate(&id)).unwrap_or(0);
+                let growth = partition
+                    .leader
+                    .and_then(|leader| self.log_dirs.get(&leader)?.rate(&id))
+                    .unwrap_or(0);
                 let is_named = |broker: &BrokerId| {
-                    named.contains("*") || named.contains(format!("{}:{}", id.number, broker.0).as_str())
+                    named.contains("*")
+                        || named.contains(format!("{}:{}", id.number, broker.0).as_str())
                 };
                 for broker in partition.isr.iter().copied().filter(is_named) {
                     let sum = sums.entry(broker).or_default();

@@ -1,6 +1,8 @@
-//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not copy from the leader.
+//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not copy from
+//! the leader.
 //!
-//! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no records.
+//! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
+//! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,27 +24,38 @@ pub struct WaitingPartition<'a> {
     pub partition: &'a Partition,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
-    /// Whether they lack records. Otherwise, Tanist only knows that at least one of them has not asked for more.
+    /// Whether they lack records. Otherwise, Tanist only knows that at least one of them has not
+    /// asked for more.
     pub are_behind: bool,
     pub since: Timestamp,
     /// When the high watermark was read last.
     pub confirmed_at: Timestamp,
-    /// The records that the leader has added since the high watermark stopped. 0 if its log has stopped too.
+    /// The records that the leader has added since the high watermark stopped. 0 if its log has
+    /// stopped too.
     pub added_records: u64,
 }
 
-/// Names a single follower for the partitions whose log ends blame none, if its failure explains all that wait.
+/// Names a single follower for the partitions whose log ends blame none, if its failure explains
+/// all that wait.
 ///
-/// A follower that stops has usually asked for the next record already, and gets it. Its producer sends nothing more before the
-/// answer, so all replicas have the same records. If the followers were blamed together, each of their leaders would look cut off.
+/// A follower that stops has usually asked for the next record already, and gets it. Its producer
+/// sends nothing more before the answer, so all replicas have the same records. If the followers
+/// were blamed together, each of their leaders would look cut off.
 pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     let Some(first) = waiting.first() else { return };
-    let is_common = |broker: &&BrokerId| waiting.iter().all(|other| other.followers.contains(broker));
+    let is_common =
+        |broker: &&BrokerId| waiting.iter().all(|other| other.followers.contains(broker));
     let common: Vec<BrokerId> = first.followers.iter().filter(is_common).copied().collect();
-    let has_evidence = waiting.iter().any(|other| other.are_behind || other.partition.leader != first.partition.leader);
-    let blames_other = waiting.iter().any(|other| other.are_behind && other.followers != common);
+    let has_evidence = waiting
+        .iter()
+        .any(|other| other.are_behind || other.partition.leader != first.partition.leader);
+    let blames_other = waiting
+        .iter()
+        .any(|other| other.are_behind && other.followers != common);
     if common.len() == 1 && has_evidence && !blames_other {
-        waiting.iter_mut().for_each(|waiting| waiting.followers.clone_from(&common));
+        waiting
+            .iter_mut()
+            .for_each(|waiting| waiting.followers.clone_from(&common));
     }
 }
 
@@ -63,11 +76,13 @@ struct WaitingWrite {
     confirmed_at: Timestamp,
     /// Whether a regular reading has shown it first.
     is_regular: bool,
-    /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it may still move by itself.
+    /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it
+    /// may still move by itself.
     isr: BTreeSet<BrokerId>,
 }
 
-/// A partition with records after its high watermark. On a busy partition, that is normal for some milliseconds.
+/// A partition with records after its high watermark. On a busy partition, that is normal for some
+/// milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::decide) struct UncopiedRecords {
     pub(in crate::decide) id: PartitionId,
@@ -81,103 +96,162 @@ pub(in crate::decide) struct UncopiedRecords {
 impl WaitingWrites {
     /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
     pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
-        let waits =
-            |(id, offset): &(&PartitionId, &Offset)| reading.log_ends.get(id).is_some_and(|end| **offset < end.offset);
-        let waiting = reading.high_watermarks.iter().filter(waits).map(|(id, offset)| {
-            let known = self.0.get(id).filter(|known| known.high_watermark == *offset);
-            let since = known.map_or(reading.sent_at, |known| known.since);
-            let has_stopped = STOPPED_AFTER <= reading.sent_at.since(since);
-            // With too few replicas in sync, the high watermark stands still although all of them copy (KIP-966).
-            let has_enough =
-                |partition: &&Partition| partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len());
-            let partition = topology.partitions.get(id).filter(|partition| has_stopped && has_enough(partition));
-            let isr = partition.map(|partition| partition.isr.clone()).unwrap_or_default();
-            let is_regular = known.map_or(is_regular, |known| known.is_regular);
+        let waits = |(id, offset): &(&PartitionId, &Offset)| {
+            reading
+                .log_ends
+                .get(id)
+                .is_some_and(|end| **offset < end.offset)
+        };
+        let waiting = reading
+            .high_watermarks
+            .iter()
+            .filter(waits)
+            .map(|(id, offset)| {
+                let known = self
+                    .0
+                    .get(id)
+                    .filter(|known| known.high_watermark == *offset);
+                let since = known.map_or(reading.sent_at, |known| known.since);
+                let has_stopped = STOPPED_AFTER <= reading.sent_at.since(since);
+                // With too few replicas in sync, the high watermark stands still although all of
+                // them copy (KIP-966).
+                let has_enough = |partition: &&Partition| {
+                    partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len())
+                };
+                let partition = topology
+                    .partitions
+                    .get(id)
+                    .filter(|partition| has_stopped && has_enough(partition));
+                let isr = partition
+                    .map(|partition| partition.isr.clone())
+                    .unwrap_or_default();
+                let is_regular = known.map_or(is_regular, |known| known.is_regular);
 
-            let log_end = reading.log_ends.get(id).map_or(*offset, |end| end.offset);
-            let first_log_end = known.map_or(log_end, |known| known.first_log_end);
-            let grew_at = known.filter(|known| known.log_end == log_end).map_or(reading.sent_at, |known| known.grew_at);
-            (
-                *id,
-                WaitingWrite {
-                    high_watermark: *offset,
-                    first_log_end,
-                    log_end,
-                    grew_at,
-                    since,
-                    confirmed_at: reading.sent_at,
-                    is_regular,
-                    isr,
-                },
-            )
-        });
+                let log_end = reading.log_ends.get(id).map_or(*offset, |end| end.offset);
+                let first_log_end = known.map_or(log_end, |known| known.first_log_end);
+                let grew_at = known
+                    .filter(|known| known.log_end == log_end)
+                    .map_or(reading.sent_at, |known| known.grew_at);
+                (
+                    *id,
+                    WaitingWrite {
+                        high_watermark: *offset,
+                        first_log_end,
+                        log_end,
+                        grew_at,
+                        since,
+                        confirmed_at: reading.sent_at,
+                        is_regular,
+                        isr,
+                    },
+                )
+            });
         let waiting: Vec<_> = waiting.collect();
-        self.0.retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
+        self.0
+            .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
         self.0.extend(waiting);
     }
 
-    /// Forgets the partitions that the broker no longer leads. If it leads them again, their old writes are long gone.
+    /// Forgets the partitions that the broker no longer leads. If it leads them again, their old
+    /// writes are long gone.
     pub(super) fn retain_led(&mut self, leader: BrokerId, topology: &Topology) {
-        self.0.retain(|id, _| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(leader)));
+        self.0.retain(|id, _| {
+            topology
+                .partitions
+                .get(id)
+                .is_some_and(|partition| partition.leader == Some(leader))
+        });
     }
 
     pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
-        self.0.iter().map(move |(id, WaitingWrite { since, confirmed_at, is_regular, .. })| UncopiedRecords {
-            id: *id,
-            leader,
-            since: *since,
-            still_for: confirmed_at.since(*since),
-            is_regular: *is_regular,
-        })
+        self.0.iter().map(
+            move |(
+                id,
+                WaitingWrite {
+                    since,
+                    confirmed_at,
+                    is_regular,
+                    ..
+                },
+            )| UncopiedRecords {
+                id: *id,
+                leader,
+                since: *since,
+                still_for: confirmed_at.since(*since),
+                is_regular: *is_regular,
+            },
+        )
     }
 
-    /// Returns the partitions whose high watermark has not moved for seconds, although their log has more records.
+    /// Returns the partitions whose high watermark has not moved for seconds, although their log
+    /// has more records.
     pub(super) fn partitions<'a>(
         &'a self,
         leader: BrokerId,
         topology: &'a Topology,
         log_ends: &'a BTreeMap<BrokerId, BrokerLogEnds>,
     ) -> impl Iterator<Item = WaitingPartition<'a>> {
-        self.0.iter().filter(|(_, write)| !write.isr.is_empty()).filter_map(move |(id, write)| {
-            let is_same = |partition: &&Partition| partition.leader == Some(leader) && partition.isr == write.isr;
-            let partition = topology.partitions.get(id).filter(is_same)?;
-            let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
-            let followers = write.delayed_by(leader, partition, log_end);
-            let are_behind = followers.iter().any(|broker| write.is_lacked_at(log_end(*broker)));
-            (!followers.is_empty()).then_some(WaitingPartition {
-                id: *id,
-                partition,
-                followers,
-                are_behind,
-                since: write.since,
-                confirmed_at: write.confirmed_at,
-                added_records: write.added_records(),
+        self.0
+            .iter()
+            .filter(|(_, write)| !write.isr.is_empty())
+            .filter_map(move |(id, write)| {
+                let is_same = |partition: &&Partition| {
+                    partition.leader == Some(leader) && partition.isr == write.isr
+                };
+                let partition = topology.partitions.get(id).filter(is_same)?;
+                let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
+                let followers = write.delayed_by(leader, partition, log_end);
+                let are_behind = followers
+                    .iter()
+                    .any(|broker| write.is_lacked_at(log_end(*broker)));
+                (!followers.is_empty()).then_some(WaitingPartition {
+                    id: *id,
+                    partition,
+                    followers,
+                    are_behind,
+                    since: write.since,
+                    confirmed_at: write.confirmed_at,
+                    added_records: write.added_records(),
+                })
             })
-        })
     }
 }
 
 impl WaitingWrite {
     fn added_records(&self) -> u64 {
         let still_grows = self.confirmed_at.since(self.grew_at) < COPIED_WITHIN;
-        if still_grows { self.log_end.0.saturating_sub(self.first_log_end.0) } else { 0 }
+        if still_grows {
+            self.log_end.0.saturating_sub(self.first_log_end.0)
+        } else {
+            0
+        }
     }
 
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }
 
-    /// Returns the followers for which the leader waits. Empty until the log ends are new enough to tell.
+    /// Returns the followers for which the leader waits. Empty until the log ends are new enough to
+    /// tell.
     fn delayed_by(
         &self,
         leader: BrokerId,
         partition: &Partition,
         log_end: impl Fn(BrokerId) -> Option<(LogEnd, Timestamp)>,
     ) -> Vec<BrokerId> {
-        let in_sync: Vec<BrokerId> = partition.isr.iter().copied().filter(|broker| *broker != leader).collect();
+        let in_sync: Vec<BrokerId> = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|broker| *broker != leader)
+            .collect();
         let is_new = |(_, at): &(LogEnd, Timestamp)| self.since.plus(COPIED_WITHIN) <= *at;
         let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_ENDS_READ_WITHIN;
-        if may_be_read_soon && in_sync.iter().any(|broker| log_end(*broker).is_some_and(|end| !is_new(&end))) {
+        if may_be_read_soon
+            && in_sync
+                .iter()
+                .any(|broker| log_end(*broker).is_some_and(|end| !is_new(&end)))
+        {
             return Vec::new();
         }
         let lacks_records = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
@@ -185,10 +259,17 @@ impl WaitingWrite {
         if !behind.is_empty() {
             return behind;
         }
-        // The leader also waits for a follower that has almost caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
-        let is_joining =
-            |broker: &BrokerId| !partition.isr.contains(broker) && log_end(*broker).is_some_and(|end| is_new(&end));
-        let joining: Vec<BrokerId> = partition.replicas.iter().copied().filter(is_joining).collect();
+        // The leader also waits for a follower that has almost caught up
+        // (`Partition.shouldWaitForReplicaToJoinIsr`).
+        let is_joining = |broker: &BrokerId| {
+            !partition.isr.contains(broker) && log_end(*broker).is_some_and(|end| is_new(&end))
+        };
+        let joining: Vec<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(is_joining)
+            .collect();
         // If all followers have the last record, their next requests do not reach the leader.
         if joining.is_empty() { in_sync } else { joining }
     }

@@ -9,10 +9,16 @@ use tanist_model::ids::{IncidentId, NodeId, RecordIndex, Term};
 use tanist_model::record::{RECORD_VERSION, Record};
 use tanist_text::render::{self, Style};
 
-const SIX: &str =
-    "broker b1\nbroker b2\nbroker b3\nbroker b4\nbroker b5\nbroker b6\np0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n";
+const SIX: &str = "broker b1\n\
+                   broker b2\n\
+                   broker b3\n\
+                   broker b4\n\
+                   broker b5\n\
+                   broker b6\n\
+                   p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n";
 
-/// Returns the settings, and for each snapshot the decision about b1. Each is taken this many seconds after the first.
+/// Returns the settings, and for each snapshot the decision about b1. Each is taken this many
+/// seconds after the first.
 fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
     let (_, policy) = parse(snapshots[0].1);
     let decided = snapshots.iter().map(|(seconds, text)| {
@@ -26,12 +32,20 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
             plan: evaluation.remedy.plan().map(|(plan, _)| plan.clone()),
             ruling: evaluation.remedy.ruling().cloned(),
             review: None,
-            verdict: evaluation.remedy.inaction().map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
+            verdict: evaluation
+                .remedy
+                .inaction()
+                .map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
         }))
     });
-    let bodies = [Body::PolicyChanged { settings: policy.settings() }].into_iter().chain(decided);
+    let bodies = [Body::PolicyChanged {
+        settings: policy.settings(),
+    }]
+    .into_iter()
+    .chain(decided);
     let entry = |(index, body)| {
-        let (at, written_by, term, incident) = (Default::default(), NodeId(1), Term(1), Some(IncidentId(4)));
+        let (at, written_by, term, incident) =
+            (Default::default(), NodeId(1), Term(1), Some(IncidentId(4)));
         let record = Record {
             version: RECORD_VERSION,
             at,
@@ -42,23 +56,50 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
             incident,
             body,
         };
-        AuditEntry { index: RecordIndex(index), hash: None, record }
+        AuditEntry {
+            index: RecordIndex(index),
+            hash: None,
+            record,
+        }
     };
     (4..).zip(bodies).map(entry).collect()
 }
 
 fn text(entries: &[AuditEntry], set: &str) -> String {
-    let set = set.split_whitespace().map(|setting| setting.parse().unwrap()).collect();
-    render::answer(&answer(&Replay { incident: IncidentId(4), set }, entries), Style::plain(150))
+    let set = set
+        .split_whitespace()
+        .map(|setting| setting.parse().unwrap())
+        .collect();
+    render::answer(
+        &answer(
+            &Replay {
+                incident: IncidentId(4),
+                set,
+            },
+            entries,
+        ),
+        Style::plain(150),
+    )
 }
 
 fn check(entries: &[AuditEntry], settings: &[&str], expected: &Expect) {
-    expected.assert_eq(&settings.iter().map(|set| text(entries, set)).collect::<Vec<_>>().join("----\n"));
+    expected.assert_eq(
+        &settings
+            .iter()
+            .map(|set| text(entries, set))
+            .collect::<Vec<_>>()
+            .join("----\n"),
+    );
 }
 
 #[test]
 fn other_settings_give_other_plans() {
-    let settings = ["", "score.promotion.2=never", "act.mode=approve act.fast_failover=never", "detect.timeout=9s"];
+    let settings = [
+        "",
+        "score.promotion.2=never",
+        "act.mode=approve act.fast_failover=never",
+        "detect.timeout=9s",
+    ];
     check(
         &incident(&[(0, &crashed(""))]),
         &settings,
@@ -92,7 +133,11 @@ fn other_settings_give_other_plans() {
 #[test]
 fn larger_blast_radius_would_have_helped() {
     let down = ["b1", "b4", "b5"].map(|broker| {
-        format!("n1 sees {broker} refused 2000ms\nn2 sees {broker} refused 2000ms\nn3 sees {broker} refused 2000ms\n")
+        format!(
+            "n1 sees {broker} refused 2000ms\n\
+             n2 sees {broker} refused 2000ms\n\
+             n3 sees {broker} refused 2000ms\n"
+        )
     });
     let entries = incident(&[(0, &format!("{SIX}{}", down.concat()))]);
     check(
@@ -110,13 +155,23 @@ fn larger_blast_radius_would_have_helped() {
 
 #[test]
 fn timeout_is_compared_with_the_silence() {
-    let seen = |how: &str| ["n1", "n2", "n3"].map(|node| format!("{node} sees b1 {how}\n")).concat();
+    let seen = |how: &str| {
+        ["n1", "n2", "n3"]
+            .map(|node| format!("{node} sees b1 {how}\n"))
+            .concat()
+    };
     let silent = format!("{PLAIN}{}", seen("timed-out 3000ms"));
-    let back = format!("{PLAIN}{}incident b1 inc-4 broker_unresponsive acted", seen("recovering 500ms"));
+    let back = format!(
+        "{PLAIN}{}incident b1 inc-4 broker_unresponsive acted",
+        seen("recovering 500ms")
+    );
     let entries = incident(&[(0, &silent), (2, &back)]);
     let headline = |entries, set| text(entries, set).split("\n\n").next().unwrap().to_owned();
-    let cases =
-        [(&entries[..], "detect.timeout=6s"), (&entries, "detect.timeout=2s"), (&entries[..2], "detect.timeout=6s")];
+    let cases = [
+        (&entries[..], "detect.timeout=6s"),
+        (&entries, "detect.timeout=2s"),
+        (&entries[..2], "detect.timeout=6s"),
+    ];
     expect![[r#"
         inc-4: with a timeout of 6 s instead of 1 s, Tanist would have done nothing, because b1 answered again after 3 s.
         inc-4: with a timeout of 2 s instead of 1 s, Tanist would have decided 1 s later, because b1 was silent for at least 3 s.
@@ -133,10 +188,16 @@ fn partitions_without_a_leader_change_no_replay() {
 #[test]
 fn differences_and_mistakes_are_explained() {
     let mut entries = incident(&[(0, &crashed(""))]);
-    let mistakes = ["act.failback_after=1m", "guard.blast_radius=2", "score.promotion.2=always"];
+    let mistakes = [
+        "act.failback_after=1m",
+        "guard.blast_radius=2",
+        "score.promotion.2=always",
+    ];
     let mut texts = mistakes.map(|set| text(&entries, set)).to_vec();
     texts.extend([text(&entries[..1], ""), text(&entries[1..], "")]);
-    let Body::Decided(decision) = &mut entries[1].record.body else { panic!("no decision") };
+    let Body::Decided(decision) = &mut entries[1].record.body else {
+        panic!("no decision")
+    };
     decision.snapshot.constraints.paused = true;
     texts.push(text(&entries, ""));
     expect![[r#"

@@ -6,12 +6,14 @@ use serde_json::{Value, json};
 use strum::VariantArray;
 
 use tanist_model::review::{
-    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleCheck, RuleId, Sign, Statement, StatementId,
+    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleCheck, RuleId, Sign,
+    Statement, StatementId,
 };
 
 use super::token;
 
-/// Longer texts are not read. A reply has about 100 bytes, but reasoning models put their thoughts before it.
+/// Longer texts are not read. A reply has about 100 bytes, but reasoning models put their thoughts
+/// before it.
 pub const REPLY_BYTES_MAX: usize = 16 * 1024;
 
 /// Longer comments are dropped. With house rules, they are cut.
@@ -42,7 +44,11 @@ pub fn reply_schema(brief: &ReviewBrief) -> Value {
             "verdict": verdict,
         }),
     };
-    let required: Vec<&String> = properties.as_object().into_iter().flat_map(|fields| fields.keys()).collect();
+    let required: Vec<&String> = properties
+        .as_object()
+        .into_iter()
+        .flat_map(|fields| fields.keys())
+        .collect();
     json!({ "type": "object", "properties": properties, "required": required, "additionalProperties": false })
 }
 
@@ -59,8 +65,13 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
     if REPLY_BYTES_MAX < text.len() {
         return Err(NoReview::TooLarge);
     }
-    let answer = text.rsplit_once(THOUGHTS_END).map_or(text, |(_, answer)| answer);
-    let object = answer.find('{').and_then(|start| answer.get(start..)).ok_or(NoReview::Malformed)?;
+    let answer = text
+        .rsplit_once(THOUGHTS_END)
+        .map_or(text, |(_, answer)| answer);
+    let object = answer
+        .find('{')
+        .and_then(|start| answer.get(start..))
+        .ok_or(NoReview::Malformed)?;
     let mut objects = serde_json::Deserializer::from_str(object).into_iter::<ModelReply>();
     let reply = match objects.next() {
         Some(Ok(reply)) => reply,
@@ -69,7 +80,11 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
     };
     // Two answers may contradict each other.
     let rest = object.get(objects.byte_offset()..).unwrap_or_default();
-    if rest.contains('{') { Err(NoReview::Malformed) } else { Ok(reply) }
+    if rest.contains('{') {
+        Err(NoReview::Malformed)
+    } else {
+        Ok(reply)
+    }
 }
 
 fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, NoReview> {
@@ -78,9 +93,15 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     if CITED_MAX < reply.because.len() {
         return Err(NoReview::Malformed);
     }
-    let cited: Option<Vec<&Statement>> = reply.because.iter().map(|id| id.find(&brief.statements)).collect();
+    let cited: Option<Vec<&Statement>> = reply
+        .because
+        .iter()
+        .map(|id| id.find(&brief.statements))
+        .collect();
     let cited = cited.ok_or(NoReview::Malformed)?;
-    let is_supported = cited.iter().any(|statement| supports(statement.sign(), reply.verdict));
+    let is_supported = cited
+        .iter()
+        .any(|statement| supports(statement.sign(), reply.verdict));
     if let Some(check) = &brief.rule_check {
         return validate_rule_check(reply, check, is_supported);
     }
@@ -90,27 +111,51 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     if !is_supported {
         return Err(NoReview::Unsupported);
     }
-    // The prompt asks for "none" because small models copy that word, but ramble in place of an empty text.
+    // The prompt asks for "none" because small models copy that word, but ramble in place of an
+    // empty text.
     if reply.comment == "none" || !is_true_to(&reply.comment, &cited, brief) {
         reply.comment.clear();
     }
     Ok(reply)
 }
 
-/// A reply must say which rules the plan breaks, also if there are none. A doubt must rest on one of them, or on a statement.
-/// An approval needs no statement, because a change that cannot be undone has none in its favour.
-fn validate_rule_check(mut reply: ModelReply, check: &RuleCheck, is_supported: bool) -> Result<ModelReply, NoReview> {
+/// A reply must say which rules the plan breaks, also if there are none. A doubt must rest on one
+/// of them, or on a statement. An approval needs no statement, because a change that cannot be
+/// undone has none in its favour.
+fn validate_rule_check(
+    mut reply: ModelReply,
+    check: &RuleCheck,
+    is_supported: bool,
+) -> Result<ModelReply, NoReview> {
     let named = reply.breaks.take().ok_or(NoReview::Malformed)?;
-    let breaks: BTreeSet<RuleId> = check.demands().map(|(id, _)| id).filter(|id| named.contains(id)).collect();
+    let breaks: BTreeSet<RuleId> = check
+        .demands()
+        .map(|(id, _)| id)
+        .filter(|id| named.contains(id))
+        .collect();
     if breaks.is_empty() && !named.is_empty() {
         return Err(NoReview::UnknownRule);
     }
     if breaks.is_empty() && !is_supported && reply.verdict != ReviewVerdict::Approve {
         return Err(NoReview::Unsupported);
     }
-    let because = if is_supported { reply.because } else { Vec::new() };
-    let comment = reply.comment.chars().filter(|letter| !letter.is_control()).take(COMMENT_BYTES_MAX).collect();
-    Ok(ModelReply { because, verdict: reply.verdict, comment, breaks: Some(breaks) })
+    let because = if is_supported {
+        reply.because
+    } else {
+        Vec::new()
+    };
+    let comment = reply
+        .comment
+        .chars()
+        .filter(|letter| !letter.is_control())
+        .take(COMMENT_BYTES_MAX)
+        .collect();
+    Ok(ModelReply {
+        because,
+        verdict: reply.verdict,
+        comment,
+        breaks: Some(breaks),
+    })
 }
 
 fn supports(sign: Sign, verdict: ReviewVerdict) -> bool {
@@ -120,10 +165,14 @@ fn supports(sign: Sign, verdict: ReviewVerdict) -> bool {
     }
 }
 
-/// Tells whether a comment is plain text whose numbers and brokers all appear in the cited statements.
+/// Tells whether a comment is plain text whose numbers and brokers all appear in the cited
+/// statements.
 fn is_true_to(comment: &str, cited: &[&Statement], brief: &ReviewBrief) -> bool {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || " .,;:'()%-".contains(letter);
-    let texts: Vec<String> = cited.iter().map(|statement| statement.text(&|broker| token(brief, broker))).collect();
+    let texts: Vec<String> = cited
+        .iter()
+        .map(|statement| statement.text(&|broker| token(brief, broker)))
+        .collect();
     let known: BTreeSet<&str> = texts.iter().flat_map(|text| words(text)).collect();
     comment.len() <= COMMENT_BYTES_MAX
         && comment.chars().all(is_plain)

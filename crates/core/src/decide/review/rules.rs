@@ -1,4 +1,5 @@
-//! Decides which plans are held against the house rules, and what the language model learns about them for that.
+//! Decides which plans are held against the house rules, and what the language model learns about
+//! them for that.
 
 use crate::decide::policy::Policy;
 use tanist_model::change::{Change, ChangeRequest};
@@ -9,7 +10,8 @@ use tanist_model::topology::Topology;
 use tanist_text::render::MINUTE_MS;
 use tanist_text::render::house_rules::{change_description, leader_moves_description};
 
-/// Returns how a plan that belongs to no change is held against the house rules. `None` if it is not.
+/// Returns how a plan that belongs to no change is held against the house rules. `None` if it is
+/// not.
 ///
 /// An isolation frees clients that wait, and an undo is what a person has just asked for.
 pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
@@ -23,8 +25,8 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
 
 /// The same for a change.
 ///
-/// People must be able to stop Tanist and to correct a rule, so its own settings never wait for the model. Neither does its repair
-/// of lost replicas, because the partitions are at risk until then.
+/// People must be able to stop Tanist and to correct a rule, so its own settings never wait for the
+/// model. Neither does its repair of lost replicas, because the partitions are at risk until then.
 pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan> {
     match change.plan.request {
         _ if policy.llm.rules.is_empty() || change.plan.tanist_setting().is_some() => None,
@@ -34,9 +36,19 @@ pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan
     }
 }
 
-pub fn plan_rule_check(plan: &Plan, topology: &Topology, policy: &Policy, wall_ms: u64) -> Option<Box<RuleCheck>> {
+pub fn plan_rule_check(
+    plan: &Plan,
+    topology: &Topology,
+    policy: &Policy,
+    wall_ms: u64,
+) -> Option<Box<RuleCheck>> {
     let subject = plan_checked_as(plan, policy)?;
-    Some(Box::new(rule_check(subject, leader_moves_description(plan, topology), policy, wall_ms)))
+    Some(Box::new(rule_check(
+        subject,
+        leader_moves_description(plan, topology),
+        policy,
+        wall_ms,
+    )))
 }
 
 pub fn change_rule_check(
@@ -46,12 +58,26 @@ pub fn change_rule_check(
     wall_ms: u64,
 ) -> Option<Box<RuleCheck>> {
     let subject = change_checked_as(change, policy)?;
-    let check = rule_check(subject, change_description(&change.plan, topology), policy, wall_ms);
-    Some(Box::new(RuleCheck { reason: change.reason.clone(), ..check }))
+    let check = rule_check(
+        subject,
+        change_description(&change.plan, topology),
+        policy,
+        wall_ms,
+    );
+    Some(Box::new(RuleCheck {
+        reason: change.reason.clone(),
+        ..check
+    }))
 }
 
 /// The time has whole minutes, so that a request soon after its preview has the same prompt.
 fn rule_check(subject: CheckedPlan, plan: Vec<String>, policy: &Policy, wall_ms: u64) -> RuleCheck {
     let wall_ms = wall_ms - wall_ms % MINUTE_MS;
-    RuleCheck { rules: policy.llm.rules.clone(), subject, plan, wall_ms, reason: None }
+    RuleCheck {
+        rules: policy.llm.rules.clone(),
+        subject,
+        plan,
+        wall_ms,
+        reason: None,
+    }
 }

@@ -5,10 +5,16 @@ use expect_test::{Expect, expect};
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, parse, show, show_choices};
 
-/// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses connections.
+/// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses
+/// connections.
 fn check(extra: &str, expected: Expect) {
     let (snapshot, policy) = parse(&format!("{PLAIN}{REFUSED}{extra}"));
-    let plan = evaluate(&snapshot, &policy)[0].remedy.plan().expect("a plan").0.clone();
+    let plan = evaluate(&snapshot, &policy)[0]
+        .remedy
+        .plan()
+        .expect("a plan")
+        .0
+        .clone();
     expected.assert_eq(&show_choices(&plan));
 }
 
@@ -32,7 +38,8 @@ fn few_large_records_count_as_lag_in_bytes() {
 
 #[test]
 fn few_records_of_a_slow_partition_count_as_lag_in_time() {
-    // b2 lacks 20 records at one record per second. Minus the 5 s between two readings, that is 15 s of the 30 s limit.
+    // b2 lacks 20 records at one record per second. Minus the 5 s between two readings, that is
+    // 15 s of the 30 s limit.
     check(
         "ends p0..p5 1=150 2=130 3=150\ngrows p0..p5 1 100\n",
         expect![[r#"
@@ -145,9 +152,14 @@ fn broker_with_many_coordinators_is_avoided() {
 
 #[test]
 fn cordoned_broker_is_not_eligible() {
-    // A reorder of p3 would name b4, so p3 stays as it is. p4 already has its new leader first and needs no reorder.
-    let text =
-        format!("{PLAIN}{REFUSED}broker b4\ncordoned b4\np3 led b1 of 1,2,4 isr 1,2,4\np4 led b1 of 2,4,1 isr 1,2,4\n");
+    // A reorder of p3 would name b4, so p3 stays as it is. p4 already has its new leader first and
+    // needs no reorder.
+    let text = format!(
+        "{PLAIN}{REFUSED}broker b4\n\
+         cordoned b4\n\
+         p3 led b1 of 1,2,4 isr 1,2,4\n\
+         p4 led b1 of 2,4,1 isr 1,2,4\n"
+    );
     let (snapshot, policy) = parse(&text);
     let evaluations = evaluate(&snapshot, &policy);
     expect![[r#"

@@ -29,8 +29,8 @@ pub(super) enum AffectedBrokers {
     All,
 }
 
-/// The keys before a change. The first key is separate, because most facts are about one broker and then need no
-/// allocation.
+/// The keys before a change. The first key is separate, because most facts are about one broker and
+/// then need no allocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PreviousState {
     first: Option<ChangeKey>,
@@ -54,7 +54,11 @@ impl ChangeKey {
                 MetadataLagState::Lagging(_) | MetadataLagState::Missing => Condition::Bad,
             },
             // Each metadata record can change a decision about an unreachable broker.
-            metadata_records: if reachability.is_unreachable() { metadata_lag.records_since_unreachable } else { 0 },
+            metadata_records: if reachability.is_unreachable() {
+                metadata_lag.records_since_unreachable
+            } else {
+                0
+            },
             progress: match progress {
                 ClientTraffic::Unknown => Condition::Unknown,
                 ClientTraffic::None => Condition::Bad,
@@ -89,7 +93,11 @@ impl AffectedBrokers {
 
 impl PreviousState {
     pub(super) fn new(mut keys: impl Iterator<Item = ChangeKey>, local_health: u8) -> Self {
-        Self { first: keys.next(), others: keys.collect(), local_health }
+        Self {
+            first: keys.next(),
+            others: keys.collect(),
+            local_health,
+        }
     }
 
     /// Returns the keys in the order of the broker IDs.
@@ -99,9 +107,16 @@ impl PreviousState {
 
     pub(super) fn reachability_of(&self, broker: BrokerId) -> Option<Reachability> {
         let among_others = || {
-            let index = self.others.binary_search_by_key(&broker, |key| key.broker).ok()?;
+            let index = self
+                .others
+                .binary_search_by_key(&broker, |key| key.broker)
+                .ok()?;
             self.others.get(index)
         };
-        self.first.as_ref().filter(|first| first.broker == broker).or_else(among_others).map(|key| key.reachability)
+        self.first
+            .as_ref()
+            .filter(|first| first.broker == broker)
+            .or_else(among_others)
+            .map(|key| key.reachability)
     }
 }

@@ -1,8 +1,8 @@
-//! Checks whether clients still write to the partitions of an unreachable broker, from the log ends of all their
-//! replicas.
+//! Checks whether clients still write to the partitions of an unreachable broker, from the log ends
+//! of all their replicas.
 //!
-//! Only readings from after the failure count. Two readings are compared only if the leader epoch is the same, because
-//! growth under a new leader says nothing about the old one.
+//! Only readings from after the failure count. Two readings are compared only if the leader epoch
+//! is the same, because growth under a new leader says nothing about the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,11 +15,12 @@ use tanist_model::topology::Topology;
 /// If two readings are closer together and equal, they do not show yet that writing has stopped.
 const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
-/// Time from the failure to the first request. By then, a dead broker is usually known to lag, and the other brokers
-/// are spared the request.
+/// Time from the failure to the first request. By then, a dead broker is usually known to lag, and
+/// the other brokers are spared the request.
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(150);
 
-/// Time between two requests. It is longer than [`COMPARE_INTERVAL_MIN`], so that the readings can be compared.
+/// Time between two requests. It is longer than [`COMPARE_INTERVAL_MIN`], so that the readings can
+/// be compared.
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The most extra requests. After that, regular polling provides new readings.
@@ -51,8 +52,14 @@ enum Growth {
 }
 
 impl ClientTrafficCheck {
-    pub(super) fn new(suspect: BrokerId, unreachable_at: Timestamp, topology: Option<&Topology>) -> Self {
-        let led_partitions = topology.map(|topology| led_user_partitions(suspect, topology)).unwrap_or_default();
+    pub(super) fn new(
+        suspect: BrokerId,
+        unreachable_at: Timestamp,
+        topology: Option<&Topology>,
+    ) -> Self {
+        let led_partitions = topology
+            .map(|topology| led_user_partitions(suspect, topology))
+            .unwrap_or_default();
         Self {
             unreachable_at,
             led_partitions,
@@ -70,8 +77,14 @@ impl ClientTrafficCheck {
 
     /// Returns `true` if log ends should be requested now, and records the request.
     pub(super) fn start_probe_if_due(&mut self, now: Timestamp) -> bool {
-        let delay = if self.probes == 0 { FIRST_PROBE_DELAY } else { PROBE_INTERVAL };
-        let due = self.probes < PROBES_MAX && !self.led_partitions.is_empty() && delay <= now.since(self.probed_at);
+        let delay = if self.probes == 0 {
+            FIRST_PROBE_DELAY
+        } else {
+            PROBE_INTERVAL
+        };
+        let due = self.probes < PROBES_MAX
+            && !self.led_partitions.is_empty()
+            && delay <= now.since(self.probed_at);
         if due {
             self.note_probe(now);
         }
@@ -82,7 +95,8 @@ impl ClientTrafficCheck {
         &self.led_partitions
     }
 
-    /// Kafka's own rebalance can give an unreachable broker partitions again. These need new requests.
+    /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
+    /// requests.
     pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
         let led_now = led_user_partitions(broker, topology);
         if !led_now.is_subset(&self.led_partitions) {
@@ -91,7 +105,8 @@ impl ClientTrafficCheck {
         self.led_partitions = led_now;
 
         let led = &self.led_partitions;
-        self.replicas.retain(|(partition, _), _| led.contains(partition));
+        self.replicas
+            .retain(|(partition, _), _| led.contains(partition));
         self.progress = summarize_growth(&self.replicas);
     }
 
@@ -106,8 +121,15 @@ impl ClientTrafficCheck {
             if led.next_if_eq(&partition).is_none() {
                 continue;
             }
-            let new = ReplicaGrowth { end: *end, sent_at: reading.sent_at, growth: Growth::NotCompared };
-            self.replicas.entry((*partition, reading.broker)).or_insert_with(|| new).compare(*end, reading.sent_at);
+            let new = ReplicaGrowth {
+                end: *end,
+                sent_at: reading.sent_at,
+                growth: Growth::NotCompared,
+            };
+            self.replicas
+                .entry((*partition, reading.broker))
+                .or_insert_with(|| new)
+                .compare(*end, reading.sent_at);
         }
         self.progress = summarize_growth(&self.replicas);
     }
@@ -118,7 +140,8 @@ impl ClientTrafficCheck {
 }
 
 fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
-    // The entries are sorted by partition, so `dedup` removes partitions that grew on several replicas.
+    // The entries are sorted by partition, so `dedup` removes partitions that grew on several
+    // replicas.
     let mut grew: Vec<PartitionId> = replicas
         .iter()
         .filter(|(_, replica)| replica.growth == Growth::Grew)
@@ -127,7 +150,10 @@ fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>)
     grew.dedup();
     if !grew.is_empty() {
         ClientTraffic::Active(u32::try_from(grew.len()).unwrap_or(u32::MAX))
-    } else if replicas.values().any(|replica| replica.growth == Growth::Unchanged) {
+    } else if replicas
+        .values()
+        .any(|replica| replica.growth == Growth::Unchanged)
+    {
         ClientTraffic::None
     } else {
         ClientTraffic::Unknown
@@ -137,11 +163,23 @@ fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>)
 impl ReplicaGrowth {
     fn compare(&mut self, end: LogEnd, sent_at: Timestamp) {
         if end.leader_epoch != self.end.leader_epoch {
-            *self = Self { end, sent_at, growth: Growth::NotCompared };
+            *self = Self {
+                end,
+                sent_at,
+                growth: Growth::NotCompared,
+            };
         } else if self.end.offset < end.offset {
-            *self = Self { end, sent_at, growth: Growth::Grew };
+            *self = Self {
+                end,
+                sent_at,
+                growth: Growth::Grew,
+            };
         } else if COMPARE_INTERVAL_MIN <= sent_at.since(self.sent_at) {
-            *self = Self { end, sent_at, growth: Growth::Unchanged };
+            *self = Self {
+                end,
+                sent_at,
+                growth: Growth::Unchanged,
+            };
         }
     }
 }
@@ -151,7 +189,12 @@ fn led_user_partitions(leader: BrokerId, topology: &Topology) -> BTreeSet<Partit
         .partitions
         .iter()
         .filter(|(_, partition)| partition.leader == Some(leader))
-        .filter(|(id, _)| topology.topics.get(&id.topic).is_none_or(|topic| !topic.internal))
+        .filter(|(id, _)| {
+            topology
+                .topics
+                .get(&id.topic)
+                .is_none_or(|topic| !topic.internal)
+        })
         .map(|(id, _)| *id)
         .collect()
 }

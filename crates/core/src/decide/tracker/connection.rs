@@ -12,23 +12,27 @@ use tanist_model::observation::{
 use tanist_model::operator::view::DetectionView;
 use tanist_model::time::{Timestamp, truncate_to_ms};
 
-/// The broker counts as unreachable after this many refused connections. A single one can happen during a restart.
+/// The broker counts as unreachable after this many refused connections. A single one can happen
+/// during a restart.
 const REFUSALS_MAX: u32 = 2;
 
 /// The usual gap and the usual response time are moving averages over about this many answers.
 const AVERAGE_COUNT: u32 = 8;
 
-/// Kafka answers a ping within a few milliseconds, and from another continent within 300 ms. Longer response times are
-/// reported in multiples of this, so that an alert does not change with each answer.
+/// Kafka answers a ping within a few milliseconds, and from another continent within 300 ms. Longer
+/// response times are reported in multiples of this, so that an alert does not change with each
+/// answer.
 const SLOW_ANSWER_UNIT: Duration = Duration::from_millis(500);
 
-/// The timeout after the broker has closed a connection. A broker that only pauses keeps its connections open.
+/// The timeout after the broker has closed a connection. A broker that only pauses keeps its
+/// connections open.
 const TIMEOUT_AFTER_CLOSE: Duration = Duration::from_secs(1);
 
 /// How long a pause is remembered. Some brokers pause only at the busiest time of the day.
 const PAUSE_MEMORY: Duration = Duration::from_hours(24);
 
-/// Clients notice a pause of this length. Garbage collection normally takes less than half a second.
+/// Clients notice a pause of this length. Garbage collection normally takes less than half a
+/// second.
 const LONG_PAUSE_MIN: Duration = Duration::from_secs(2);
 
 /// For how long a long pause counts as recent.
@@ -41,7 +45,8 @@ pub(super) struct BrokerConnection {
     since: Timestamp,
     /// When the broker last became reachable, other than after a late answer.
     recovered_at: Timestamp,
-    /// Silence counts from here: the last answer, or the last time that a probe failed for a known reason.
+    /// Silence counts from here: the last answer, or the last time that a probe failed for a known
+    /// reason.
     silent_since: Timestamp,
     answered_at: Option<Timestamp>,
     answer_sent_at: Option<Timestamp>,
@@ -50,7 +55,8 @@ pub(super) struct BrokerConnection {
     usual_gap: Duration,
     usual_response_time: Duration,
     refusals: u32,
-    /// Whether the connection was closed since the last answer. Such a gap does not count as a pause.
+    /// Whether the connection was closed since the last answer. Such a gap does not count as a
+    /// pause.
     was_closed: bool,
     /// When the broker began to answer again after it was unreachable.
     answering_since: Option<Timestamp>,
@@ -58,7 +64,8 @@ pub(super) struct BrokerConnection {
     must_recover: bool,
     /// Whether the broker has been in no ISR since it returned.
     is_catching_up: bool,
-    /// The longest silence after which the broker answered on the same connection, and when it ended.
+    /// The longest silence after which the broker answered on the same connection, and when it
+    /// ended.
     longest_pause: (Duration, Timestamp),
     /// When the recent long pauses ended.
     long_pauses: Vec<Timestamp>,
@@ -98,14 +105,22 @@ impl BrokerConnection {
         self.steady_since > self.recovered_at
     }
 
-    /// Returns since when the broker has answered without a long pause. `None` if it does not answer now.
+    /// Returns since when the broker has answered without a long pause. `None` if it does not
+    /// answer now.
     pub(super) fn steady_since(&self, now: Timestamp) -> Option<Timestamp> {
-        let answers = self.answered_at.is_some_and(|at| now.since(at) < LONG_PAUSE_MIN / 2);
-        (answers && matches!(self.reachability, Reachability::Reachable | Reachability::Late))
-            .then_some(self.steady_since)
+        let answers = self
+            .answered_at
+            .is_some_and(|at| now.since(at) < LONG_PAUSE_MIN / 2);
+        (answers
+            && matches!(
+                self.reachability,
+                Reachability::Reachable | Reachability::Late
+            ))
+        .then_some(self.steady_since)
     }
 
-    /// Returns what this node reports about the broker, together with the results of the other checks.
+    /// Returns what this node reports about the broker, together with the results of the other
+    /// checks.
     pub(super) fn observation(
         &self,
         now: Timestamp,
@@ -130,24 +145,37 @@ impl BrokerConnection {
             is_catching_up: self.is_catching_up,
             was_closed: self.was_closed,
             gray_failure: None,
-            healthy_for: self.steady_since(now).map(|since| ago(since.max(self.recovered_at))),
+            healthy_for: self
+                .steady_since(now)
+                .map(|since| ago(since.max(self.recovered_at))),
         }
     }
 
     pub(super) fn detection(&self, now: Timestamp, policy: &DetectPolicy) -> DetectionView {
         let (longest_pause, timeout) = (self.longest_pause(now), self.timeout(now, policy));
-        DetectionView { response_gap: self.usual_gap, longest_pause, timeout }
+        DetectionView {
+            response_gap: self.usual_gap,
+            longest_pause,
+            timeout,
+        }
     }
 
     /// Returns the longest pause of the last day, or zero.
     fn longest_pause(&self, now: Timestamp) -> Duration {
         let (pause, ended_at) = self.longest_pause;
-        if now.since(ended_at) <= PAUSE_MEMORY { pause } else { Duration::ZERO }
+        if now.since(ended_at) <= PAUSE_MEMORY {
+            pause
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns how many long pauses were recent at this time.
     fn long_pauses(&self, now: Timestamp) -> u32 {
-        let recent = self.long_pauses.iter().filter(|ended_at| now.since(**ended_at) <= LONG_PAUSE_MEMORY);
+        let recent = self
+            .long_pauses
+            .iter()
+            .filter(|ended_at| now.since(**ended_at) <= LONG_PAUSE_MEMORY);
         u32::try_from(recent.count()).unwrap_or(u32::MAX)
     }
 
@@ -160,7 +188,8 @@ impl BrokerConnection {
 
     /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
     fn new_connection_error(&self) -> Option<ProbeError> {
-        self.new_connection_error.filter(|_| !self.reachability.is_unreachable())
+        self.new_connection_error
+            .filter(|_| !self.reachability.is_unreachable())
     }
 
     /// Must be called if the broker leads a partition or is in an ISR.
@@ -172,12 +201,13 @@ impl BrokerConnection {
         self.new_connection_error = error;
     }
 
-    /// Returns the silence after which the broker counts as unreachable. A broker that has paused for long may do so
-    /// again, so it gets more time.
+    /// Returns the silence after which the broker counts as unreachable. A broker that has paused
+    /// for long may do so again, so it gets more time.
     ///
-    /// Silence does not show whether a broker is frozen or only pauses. If the timeout is too short, a failover makes
-    /// clients wait longer than the pause would. If it is too long, clients wait for a frozen broker. Decision 11
-    /// compares these costs. Even the longest default timeout ends before Kafka would fence the broker.
+    /// Silence does not show whether a broker is frozen or only pauses. If the timeout is too
+    /// short, a failover makes clients wait longer than the pause would. If it is too long, clients
+    /// wait for a frozen broker. Decision 11 compares these costs. Even the longest default timeout
+    /// ends before Kafka would fence the broker.
     fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
         if self.was_closed {
             return TIMEOUT_AFTER_CLOSE.min(policy.timeout);
@@ -196,24 +226,30 @@ impl BrokerConnection {
         if self.answered_at.is_some() && !self.was_closed {
             let gap = at.since(self.silent_since);
             // Limit the gap, so that an outage does not make long gaps look usual.
-            self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2)) / AVERAGE_COUNT;
-            // If this node did not notice the silence, or is in poor health, it was probably paused itself. After more
-            // than the longest timeout, a failover was right.
+            self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2))
+                / AVERAGE_COUNT;
+            // If this node did not notice the silence, or is in poor health, it was probably paused
+            // itself. After more than the longest timeout, a failover was right.
             let has_paused = self.reachability != Reachability::Reachable && local_health == 0;
             if has_paused && (self.longest_pause(at)..=policy.timeout_max()).contains(&gap) {
                 self.longest_pause = (gap, at);
             }
             if has_paused && LONG_PAUSE_MIN <= gap {
-                self.long_pauses.retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
+                self.long_pauses
+                    .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
                 self.long_pauses.push(at);
             }
         }
         if let Some(sent_at) = sent_at {
-            self.usual_response_time =
-                (self.usual_response_time * (AVERAGE_COUNT - 1) + at.since(sent_at)) / AVERAGE_COUNT;
+            self.usual_response_time = (self.usual_response_time * (AVERAGE_COUNT - 1)
+                + at.since(sent_at))
+                / AVERAGE_COUNT;
         }
         self.is_catching_up |= self.reachability.is_unreachable();
-        if self.answered_at.is_none_or(|before| LONG_PAUSE_MIN <= at.since(before)) {
+        if self
+            .answered_at
+            .is_none_or(|before| LONG_PAUSE_MIN <= at.since(before))
+        {
             self.steady_since = at;
         }
         self.answered_at = Some(at);
@@ -224,9 +260,10 @@ impl BrokerConnection {
         if !self.must_recover {
             return self.set_reachability(Reachability::Reachable, at);
         }
-        // A broker that answers again may fail again at once. If one answer made it healthy, it could be chosen as a
-        // new leader between two failures. So it stays `Recovering` until it has answered for `detect.healthy_after`
-        // without a gap. This node stops reporting it as unreachable with the first answer.
+        // A broker that answers again may fail again at once. If one answer made it healthy, it
+        // could be chosen as a new leader between two failures. So it stays `Recovering` until it
+        // has answered for `detect.healthy_after` without a gap. This node stops reporting it as
+        // unreachable with the first answer.
         let answering_since = *self.answering_since.get_or_insert(at);
         if policy.healthy_after <= at.since(answering_since) {
             self.must_recover = false;
@@ -246,11 +283,12 @@ impl BrokerConnection {
         }
     }
 
-    /// Records a refused connection. After [`REFUSALS_MAX`] in a row, the broker is unreachable without a timeout.
+    /// Records a refused connection. After [`REFUSALS_MAX`] in a row, the broker is unreachable
+    /// without a timeout.
     ///
-    /// A refusal does not prove that the process has ended: a firewall can refuse this node alone. That is acceptable,
-    /// because the result is only this node's vote. A failover needs a second node, and the third must not reach the
-    /// broker either (decision 4).
+    /// A refusal does not prove that the process has ended: a firewall can refuse this node alone.
+    /// That is acceptable, because the result is only this node's vote. A failover needs a second
+    /// node, and the third must not reach the broker either (decision 4).
     pub(super) fn refused(&mut self, at: Timestamp) {
         self.was_closed = true;
         self.answering_since = None;
@@ -264,17 +302,22 @@ impl BrokerConnection {
     pub(super) fn unanswered(&mut self, at: Timestamp, policy: &DetectPolicy) {
         self.refusals = 0;
         self.answering_since = None;
-        if matches!(self.reachability, Reachability::Reachable | Reachability::Unknown(_)) {
+        if matches!(
+            self.reachability,
+            Reachability::Reachable | Reachability::Unknown(_)
+        ) {
             self.set_reachability(Reachability::Late, at);
         }
         self.check_timeout(at, policy);
     }
 
-    /// The probe failed for a reason that says nothing about the broker. This does not count as silence.
+    /// The probe failed for a reason that says nothing about the broker. This does not count as
+    /// silence.
     ///
-    /// A failed login, for example, can hit all nodes at once while the broker serves its clients. If it counted as
-    /// silence, the nodes would agree on a failure of a healthy broker. So the broker is unknown, not failed
-    /// (invariant 5). If it does fail meanwhile, a later probe or Kafka itself has to notice that.
+    /// A failed login, for example, can hit all nodes at once while the broker serves its clients.
+    /// If it counted as silence, the nodes would agree on a failure of a healthy broker. So the
+    /// broker is unknown, not failed (invariant 5). If it does fail meanwhile, a later probe or
+    /// Kafka itself has to notice that.
     pub(super) fn probe_failed(&mut self, at: Timestamp, error: ProbeError) {
         self.silent_since = at;
         self.refusals = 0;
@@ -300,7 +343,8 @@ impl BrokerConnection {
             Reachability::Late | Reachability::Recovering if silent => {
                 self.set_unreachable(Reachability::TimedOut, now)
             }
-            // Connections are no longer refused but time out. The broker has been unreachable all the time.
+            // Connections are no longer refused but time out. The broker has been unreachable all
+            // the time.
             Reachability::Refused if silent && self.refusals < REFUSALS_MAX => {
                 self.set_unreachable(Reachability::TimedOut, now)
             }
@@ -316,9 +360,14 @@ impl BrokerConnection {
     }
 
     fn set_reachability(&mut self, reachability: Reachability, at: Timestamp) {
-        if reachability != self.reachability && !(reachability.is_unreachable() && self.reachability.is_unreachable()) {
+        if reachability != self.reachability
+            && !(reachability.is_unreachable() && self.reachability.is_unreachable())
+        {
             self.since = at;
-            if !matches!(self.reachability, Reachability::Reachable | Reachability::Late) {
+            if !matches!(
+                self.reachability,
+                Reachability::Reachable | Reachability::Late
+            ) {
                 self.recovered_at = at;
             }
         }

@@ -1,8 +1,8 @@
-//! A node's health score about itself, after Lifeguard's local health multiplier. A node in poor health sees healthy
-//! brokers as silent.
+//! A node's health score about itself, after Lifeguard's local health multiplier. A node in poor
+//! health sees healthy brokers as silent.
 //!
-//! The score rises by one for each late timer, each slow fsync, and each second in which more than half of all brokers
-//! look unreachable. It falls by one for each second without any of these.
+//! The score rises by one for each late timer, each slow fsync, and each second in which more than
+//! half of all brokers look unreachable. It falls by one for each second without any of these.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ const SCORE_MAX: u8 = 8;
 const TIMER_LAG_MAX: Duration = Duration::from_millis(100);
 const FSYNC_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// The score falls at most once in this time, and unreachable brokers raise it at most once in this time.
+/// The score falls at most once in this time, and unreachable brokers raise it at most once in this
+/// time.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// 0 is good, 8 is worst.
@@ -39,7 +40,10 @@ impl LocalHealth {
 
     pub(super) fn tick(&mut self, now: Timestamp, unreachable: usize, brokers: usize) {
         if brokers < 2 * unreachable {
-            if self.many_unreachable_at.is_none_or(|at| STEP_INTERVAL <= now.since(at)) {
+            if self
+                .many_unreachable_at
+                .is_none_or(|at| STEP_INTERVAL <= now.since(at))
+            {
                 self.many_unreachable_at = Some(now);
                 self.worsen(now);
             }
@@ -62,8 +66,10 @@ impl LocalHealth {
 mod tests {
     use super::*;
 
-    const LATE: LocalHealthSample =
-        LocalHealthSample { timer_lag: Duration::from_millis(101), slowest_fsync: Duration::ZERO };
+    const LATE: LocalHealthSample = LocalHealthSample {
+        timer_lag: Duration::from_millis(101),
+        slowest_fsync: Duration::ZERO,
+    };
 
     fn at(ms: u64) -> Timestamp {
         Timestamp(1000 * ms)
@@ -87,11 +93,21 @@ mod tests {
     #[test]
     fn slow_fsync_raises_the_score() {
         let mut local_health = LocalHealth::default();
-        local_health
-            .note(at(0), LocalHealthSample { timer_lag: Duration::ZERO, slowest_fsync: Duration::from_millis(200) });
+        local_health.note(
+            at(0),
+            LocalHealthSample {
+                timer_lag: Duration::ZERO,
+                slowest_fsync: Duration::from_millis(200),
+            },
+        );
         assert_eq!(local_health.score(), 0);
-        local_health
-            .note(at(0), LocalHealthSample { timer_lag: Duration::ZERO, slowest_fsync: Duration::from_millis(201) });
+        local_health.note(
+            at(0),
+            LocalHealthSample {
+                timer_lag: Duration::ZERO,
+                slowest_fsync: Duration::from_millis(201),
+            },
+        );
         assert_eq!(local_health.score(), 1);
     }
 

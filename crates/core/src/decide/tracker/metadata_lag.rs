@@ -1,14 +1,14 @@
 //! Tracks whether each broker follows the metadata log.
 //!
-//! A new metadata record shows when any *other* broker reaches a higher offset. A broker that reaches it too is alive.
-//! A broker lags if it lacks a record that another broker had 40 ms earlier. Every
-//! metadata record counts.
+//! A new metadata record shows when any *other* broker reaches a higher offset. A broker that
+//! reaches it too is alive. A broker lags if it lacks a record that another broker had 40 ms
+//! earlier. Every metadata record counts.
 //!
-//! After a broker became unreachable, only records beyond the first reading from after the failure show that it is
-//! alive. It may have fetched the earlier ones just before it died.
+//! After a broker became unreachable, only records beyond the first reading from after the failure
+//! show that it is alive. It may have fetched the earlier ones just before it died.
 //!
-//! After a change of the active controller, the lag is unknown until two records have been written, because the new
-//! controller first has to learn the brokers' offsets.
+//! After a change of the active controller, the lag is unknown until two records have been written,
+//! because the new controller first has to learn the brokers' offsets.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -18,11 +18,12 @@ use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId};
 use tanist_model::observation::{MetadataLag, MetadataLagState, QuorumReading};
 use tanist_model::time::{Timestamp, truncate_to_ms};
 
-/// How long a broker may lack a record that another broker has. Healthy brokers on two busy cores were at most 39 ms
-/// behind, apart from about one pause a minute of 44 to 305 ms.
+/// How long a broker may lack a record that another broker has. Healthy brokers on two busy cores
+/// were at most 39 ms behind, apart from about one pause a minute of 44 to 305 ms.
 const LAG_GRACE: Duration = Duration::from_millis(40);
 
-/// How many records must follow a change of the active controller before the lag counts. Kafka writes about two a second.
+/// How many records must follow a change of the active controller before the lag counts. Kafka
+/// writes about two a second.
 const SETTLE_RECORDS: u32 = 2;
 
 #[derive(Debug, Clone, Default)]
@@ -33,13 +34,14 @@ pub(super) struct MetadataLagTracker {
     /// Metadata records since the active controller changed.
     new_records: u32,
     highest_offset: u64,
-    /// The highest offsets over time, oldest first. Only the first reading may be older than the grace period.
+    /// The highest offsets over time, oldest first. Only the first reading may be older than the
+    /// grace period.
     history: VecDeque<HighestOffsets>,
     brokers: BTreeMap<BrokerId, BrokerPosition>,
 }
 
-/// The two highest offsets of one reading. With them, the highest offset of the *other* brokers is known for every
-/// broker.
+/// The two highest offsets of one reading. With them, the highest offset of the *other* brokers is
+/// known for every broker.
 #[derive(Debug, Clone, Copy)]
 struct HighestOffsets {
     at: Timestamp,
@@ -86,12 +88,25 @@ impl MetadataLagTracker {
         }
         self.history.push_back(now);
         let grace_start = reading.sent_at.minus(LAG_GRACE);
-        while self.history.get(1).is_some_and(|next| next.at <= grace_start) {
+        while self
+            .history
+            .get(1)
+            .is_some_and(|next| next.at <= grace_start)
+        {
             self.history.pop_front();
         }
-        let earlier = self.history.front().copied().filter(|oldest| oldest.at <= grace_start);
+        let earlier = self
+            .history
+            .front()
+            .copied()
+            .filter(|oldest| oldest.at <= grace_start);
         let is_settled = SETTLE_RECORDS <= self.new_records;
-        let all_brokers: BTreeSet<BrokerId> = self.brokers.keys().chain(reading.log_ends.keys()).copied().collect();
+        let all_brokers: BTreeSet<BrokerId> = self
+            .brokers
+            .keys()
+            .chain(reading.log_ends.keys())
+            .copied()
+            .collect();
         for broker in all_brokers {
             let tracked = self.brokers.entry(broker).or_default();
             let position = reading.log_ends.get(&broker).map(|offset| offset.0);
@@ -137,7 +152,9 @@ impl MetadataLagTracker {
 
     /// Notes in how many ISRs a broker is. Only a broker that copies can join one.
     pub(super) fn note_shared_isrs(&mut self, broker: BrokerId, shared_isrs: u32) {
-        let Some(tracked) = self.brokers.get_mut(&broker) else { return };
+        let Some(tracked) = self.brokers.get_mut(&broker) else {
+            return;
+        };
         if shared_isrs > tracked.shared_isrs {
             tracked.stalled_since = None;
         }
@@ -150,8 +167,15 @@ impl MetadataLagTracker {
 
     /// Returns the broker's metadata lag. Its state is unknown if the newest reading is too old.
     pub(super) fn lag_of(&self, broker: BrokerId, now: Timestamp) -> MetadataLag {
-        let mut metadata_lag = self.brokers.get(&broker).map(|tracked| tracked.metadata_lag).unwrap_or_default();
-        if self.arrived_at.is_none_or(|at| METADATA_LAG_AGE_MAX < now.since(at)) {
+        let mut metadata_lag = self
+            .brokers
+            .get(&broker)
+            .map(|tracked| tracked.metadata_lag)
+            .unwrap_or_default();
+        if self
+            .arrived_at
+            .is_none_or(|at| METADATA_LAG_AGE_MAX < now.since(at))
+        {
             metadata_lag.state = MetadataLagState::Unknown;
             metadata_lag.stalled_for = Duration::ZERO;
         }
@@ -169,8 +193,9 @@ impl BrokerPosition {
         } else {
             self.stalled_since.get_or_insert(at);
         }
-        self.metadata_lag.stalled_for =
-            self.stalled_since.map_or(Duration::ZERO, |since| truncate_to_ms(at.since(since)));
+        self.metadata_lag.stalled_for = self
+            .stalled_since
+            .map_or(Duration::ZERO, |since| truncate_to_ms(at.since(since)));
     }
 
     fn reset(&mut self) {
@@ -190,8 +215,14 @@ impl BrokerPosition {
         }
     }
 
-    /// Compares the broker with the highest offset that other brokers have now, and had one grace period ago.
-    fn compare(&mut self, position: Option<u64>, others_now: Option<u64>, others_earlier: Option<u64>) {
+    /// Compares the broker with the highest offset that other brokers have now, and had one grace
+    /// period ago.
+    fn compare(
+        &mut self,
+        position: Option<u64>,
+        others_now: Option<u64>,
+        others_earlier: Option<u64>,
+    ) {
         self.metadata_lag.state = match (position, others_now, others_earlier) {
             (_, None, _) => MetadataLagState::Unknown,
             (None, Some(_), _) => MetadataLagState::Missing,
@@ -212,10 +243,14 @@ impl BrokerPosition {
 
     fn count_lagging(&mut self, offset: u64) {
         self.metadata_lag.caught_up_records = 0;
-        let is_first_since_failure = self.unreachable.is_some() && self.metadata_lag.records_since_unreachable == 0;
+        let is_first_since_failure =
+            self.unreachable.is_some() && self.metadata_lag.records_since_unreachable == 0;
         if self.judged_offset < offset || is_first_since_failure {
             self.judged_offset = self.judged_offset.max(offset);
-            self.metadata_lag.records_since_unreachable = self.metadata_lag.records_since_unreachable.saturating_add(1);
+            self.metadata_lag.records_since_unreachable = self
+                .metadata_lag
+                .records_since_unreachable
+                .saturating_add(1);
         }
         self.metadata_lag.lagged_since_unreachable |= self.unreachable.is_some();
     }
@@ -230,22 +265,37 @@ impl BrokerPosition {
             Some(since) => since.baseline.is_some_and(|baseline| baseline < offset),
         };
         if counts {
-            self.metadata_lag.records_since_unreachable = self.metadata_lag.records_since_unreachable.saturating_add(1);
-            self.metadata_lag.caught_up_records = self.metadata_lag.caught_up_records.saturating_add(1);
+            self.metadata_lag.records_since_unreachable = self
+                .metadata_lag
+                .records_since_unreachable
+                .saturating_add(1);
+            self.metadata_lag.caught_up_records =
+                self.metadata_lag.caught_up_records.saturating_add(1);
         }
     }
 }
 
 impl HighestOffsets {
     fn from_reading(at: Timestamp, reading: &QuorumReading) -> Self {
-        let mut highest: Vec<(u64, BrokerId)> =
-            reading.log_ends.iter().map(|(broker, offset)| (offset.0, *broker)).collect();
+        let mut highest: Vec<(u64, BrokerId)> = reading
+            .log_ends
+            .iter()
+            .map(|(broker, offset)| (offset.0, *broker))
+            .collect();
         highest.sort_unstable_by(|a, b| b.cmp(a));
-        Self { at, first: highest.first().copied(), second: highest.get(1).map(|(offset, _)| *offset) }
+        Self {
+            at,
+            first: highest.first().copied(),
+            second: highest.get(1).map(|(offset, _)| *offset),
+        }
     }
 
     fn excluding(&self, broker: BrokerId) -> Option<u64> {
         let (offset, first) = self.first?;
-        if first == broker { self.second } else { Some(offset) }
+        if first == broker {
+            self.second
+        } else {
+            Some(offset)
+        }
     }
 }

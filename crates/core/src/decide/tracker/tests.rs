@@ -7,7 +7,8 @@ use super::*;
 use crate::decide::fixture::{self, PLAIN, offsets_reading, partition};
 use tanist_model::ids::{LeaderEpoch, Offset};
 use tanist_model::observation::{
-    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, ProbeError, QuorumReading, TopologyReading,
+    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, ProbeError, QuorumReading,
+    TopologyReading,
 };
 use tanist_model::topology::{BrokerState, Registration};
 
@@ -29,7 +30,10 @@ impl Story {
     /// Three brokers that have answered every 250 ms for five seconds, until time 0.
     fn healthy() -> Self {
         let tracker = BrokerTracker::new(NodeId(1), &Policy::default(), path(), BTreeSet::new());
-        let mut story = Self { tracker, probes: Vec::new() };
+        let mut story = Self {
+            tracker,
+            probes: Vec::new(),
+        };
         story.tracker.readings.note_topology(&topology_reading(0));
         for quarter in 0..20 {
             let now = at(0).minus(Duration::from_millis(250 * (19 - quarter)));
@@ -38,9 +42,20 @@ impl Story {
             }
         }
         for broker in (1..=3).map(BrokerId) {
-            let end = LogEnd { offset: Offset(1), leader_epoch: Some(LeaderEpoch(1)) };
-            let log_ends = topology_reading(0).topology.partitions.keys().map(|id| (*id, end)).collect();
-            story.fact(at(0), Fact::Offsets(offsets_reading(broker.0, at(0), log_ends)));
+            let end = LogEnd {
+                offset: Offset(1),
+                leader_epoch: Some(LeaderEpoch(1)),
+            };
+            let log_ends = topology_reading(0)
+                .topology
+                .partitions
+                .keys()
+                .map(|id| (*id, end))
+                .collect();
+            story.fact(
+                at(0),
+                Fact::Offsets(offsets_reading(broker.0, at(0), log_ends)),
+            );
         }
         story.probes.clear();
         story
@@ -62,7 +77,14 @@ impl Story {
     }
 
     fn connection_event(&mut self, ms: u64, event: ConnectionEvent) {
-        self.fact(at(ms), Fact::Connection { broker: BrokerId(1), listener: path(), event });
+        self.fact(
+            at(ms),
+            Fact::Connection {
+                broker: BrokerId(1),
+                listener: path(),
+                event,
+            },
+        );
     }
 
     fn tick(&mut self, ms: u64) -> bool {
@@ -93,14 +115,32 @@ impl Story {
     }
 
     fn quorum_reading(&mut self, controller: i32, ms: u64, offsets: [Option<u64>; 3]) {
-        let brokers = (1..).map(BrokerId).zip(offsets).filter_map(|(id, offset)| Some((id, Offset(offset?)))).collect();
-        self.fact(at(ms + 5), Fact::Quorum(QuorumReading::sample(controller, at(ms), Offset(0), brokers)));
+        let brokers = (1..)
+            .map(BrokerId)
+            .zip(offsets)
+            .filter_map(|(id, offset)| Some((id, Offset(offset?))))
+            .collect();
+        self.fact(
+            at(ms + 5),
+            Fact::Quorum(QuorumReading::sample(
+                controller,
+                at(ms),
+                Offset(0),
+                brokers,
+            )),
+        );
     }
 
     fn offsets(&mut self, ms: u64, broker: i32, offset: u64, epoch: i32) -> bool {
-        let end = LogEnd { offset: Offset(offset), leader_epoch: Some(LeaderEpoch(epoch)) };
+        let end = LogEnd {
+            offset: Offset(offset),
+            leader_epoch: Some(LeaderEpoch(epoch)),
+        };
         let log_ends = [(partition(0), end)].into();
-        self.fact(at(ms), Fact::Offsets(offsets_reading(broker, at(ms), log_ends)))
+        self.fact(
+            at(ms),
+            Fact::Offsets(offsets_reading(broker, at(ms), log_ends)),
+        )
     }
 
     fn sees(&self, ms: u64) -> BrokerObservation {
@@ -113,8 +153,15 @@ impl Story {
 }
 
 fn answered(broker: i32, sent_at: Timestamp) -> Fact {
-    let outcome = PingOutcome::Answered { rtt: Duration::from_millis(1) };
-    Fact::Ping { broker: BrokerId(broker), listener: path(), sent_at, outcome }
+    let outcome = PingOutcome::Answered {
+        rtt: Duration::from_millis(1),
+    };
+    Fact::Ping {
+        broker: BrokerId(broker),
+        listener: path(),
+        sent_at,
+        outcome,
+    }
 }
 
 fn topology_reading(ms: u64) -> TopologyReading {
@@ -136,7 +183,11 @@ fn two_refused_connections_make_a_broker_unreachable() {
     let mut story = Story::healthy();
     story.connection_event(10, ConnectionEvent::Closed);
     assert_eq!(story.reachability(), Reachability::Late);
-    assert!(matches!(story.probes[..], [ProbeRequest::Ping(_)]), "{:?}", story.probes);
+    assert!(
+        matches!(story.probes[..], [ProbeRequest::Ping(_)]),
+        "{:?}",
+        story.probes
+    );
     story.connection_event(30, ConnectionEvent::Refused);
     assert_eq!(story.reachability(), Reachability::Late);
     story.probes.clear();
@@ -145,7 +196,15 @@ fn two_refused_connections_make_a_broker_unreachable() {
     let excluded = || [BrokerId(1)].into();
     assert_eq!(
         story.probes,
-        [ProbeRequest::Quorum { excluded: excluded() }, ProbeRequest::Topology { excluded: excluded(), attempt: 0 }]
+        [
+            ProbeRequest::Quorum {
+                excluded: excluded()
+            },
+            ProbeRequest::Topology {
+                excluded: excluded(),
+                attempt: 0
+            }
+        ]
     );
     assert_eq!(story.sees(80).unchanged_for, Duration::from_millis(30));
 }
@@ -156,12 +215,18 @@ fn silent_broker_is_late_and_then_times_out() {
     assert!(!story.tick(375));
     assert_eq!(story.reachability(), Reachability::Reachable);
     assert!(story.tick(376), "a change is reported at once");
-    assert_eq!((story.reachability(), &story.probes[..]), (Reachability::Late, &[ProbeRequest::Ping(BrokerId(1))][..]));
+    assert_eq!(
+        (story.reachability(), &story.probes[..]),
+        (Reachability::Late, &[ProbeRequest::Ping(BrokerId(1))][..])
+    );
     story.tick(3000);
     assert_eq!(story.reachability(), Reachability::Late);
     story.tick(3001);
     assert_eq!(story.reachability(), Reachability::TimedOut);
-    assert_eq!(story.sees(3001).silent_for, Some(Duration::from_millis(3001)));
+    assert_eq!(
+        story.sees(3001).silent_for,
+        Some(Duration::from_millis(3001))
+    );
 }
 
 #[test]
@@ -175,8 +240,12 @@ fn broker_is_healthy_after_answering_for_ten_seconds() {
         story.tick(ms);
         assert_eq!(story.reachability(), Reachability::Recovering, "at {ms}");
     }
-    // This answer shows the other nodes that the broker works again, although it is still recovering.
-    assert_eq!(story.sees(11_800).last_success_sent_ago, Some(Duration::from_millis(50)));
+    // This answer shows the other nodes that the broker works again, although it is still
+    // recovering.
+    assert_eq!(
+        story.sees(11_800).last_success_sent_ago,
+        Some(Duration::from_millis(50))
+    );
     story.answers(12_000);
     assert_eq!(story.reachability(), Reachability::Reachable);
 }
@@ -195,9 +264,21 @@ fn gap_in_the_answers_restarts_the_recovery_time() {
 
 #[test]
 fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
-    for error in [ProbeError::Denied, ProbeError::Throttled, ProbeError::ConnectionLimit, ProbeError::NoRoute] {
+    for error in [
+        ProbeError::Denied,
+        ProbeError::Throttled,
+        ProbeError::ConnectionLimit,
+        ProbeError::NoRoute,
+    ] {
         let mut story = Story::healthy();
-        story.fact(at(100), Fact::Unavailable { broker: Some(BrokerId(1)), probe: ProbeKind::Ping, error });
+        story.fact(
+            at(100),
+            Fact::Unavailable {
+                broker: Some(BrokerId(1)),
+                probe: ProbeKind::Ping,
+                error,
+            },
+        );
         story.tick(60_000);
         assert_eq!(story.reachability(), Reachability::Unknown(error));
     }
@@ -206,11 +287,21 @@ fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
 #[test]
 fn broker_that_was_never_probed_stays_unknown() {
     let mut story = Story::healthy();
-    story.tracker.connections.insert(BrokerId(1), BrokerConnection::new(at(0)));
+    story
+        .tracker
+        .connections
+        .insert(BrokerId(1), BrokerConnection::new(at(0)));
     story.tick(60_000);
-    assert_eq!(story.reachability(), Reachability::Unknown(ProbeError::NotTried));
+    assert_eq!(
+        story.reachability(),
+        Reachability::Unknown(ProbeError::NotTried)
+    );
     story.connection_event(60_100, ConnectionEvent::TimedOut);
-    assert_eq!(story.reachability(), Reachability::TimedOut, "silent since the tracker started");
+    assert_eq!(
+        story.reachability(),
+        Reachability::TimedOut,
+        "silent since the tracker started"
+    );
 }
 
 #[test]
@@ -221,7 +312,15 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
         let topology = Arc::make_mut(&mut reading.topology);
         for broker in [1, 2].map(BrokerId) {
             let registration = topology.brokers.remove(&broker).unwrap();
-            topology.brokers.extend(state.map(|state| (broker, Registration { state, ..registration })));
+            topology.brokers.extend(state.map(|state| {
+                (
+                    broker,
+                    Registration {
+                        state,
+                        ..registration
+                    },
+                )
+            }));
         }
         story.tracker.readings.note_topology(&reading);
         for ms in (250..9000).step_by(250) {
@@ -231,7 +330,10 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
         story.tracker.local_health()
     };
     let active = local_health(Some(BrokerState::Active));
-    assert!(4 <= active, "two of three brokers are silent, but Kafka has not fenced them");
+    assert!(
+        4 <= active,
+        "two of three brokers are silent, but Kafka has not fenced them"
+    );
     assert_eq!(local_health(Some(BrokerState::Fenced)), 0);
     assert_eq!(local_health(None), 0);
 }
@@ -242,9 +344,17 @@ fn growing_logs_show_client_traffic() {
     story.offsets(40, 2, 90, 7);
     refused_twice(&mut story);
     story.offsets(60, 2, 100, 7);
-    assert_eq!(story.sees(60).client_traffic, ClientTraffic::Unknown, "growth before the failure does not count");
+    assert_eq!(
+        story.sees(60).client_traffic,
+        ClientTraffic::Unknown,
+        "growth before the failure does not count"
+    );
     story.offsets(100, 2, 100, 7);
-    assert_eq!(story.sees(100).client_traffic, ClientTraffic::Unknown, "the readings are too close together");
+    assert_eq!(
+        story.sees(100).client_traffic,
+        ClientTraffic::Unknown,
+        "the readings are too close together"
+    );
     story.offsets(320, 2, 100, 7);
     assert_eq!(story.sees(320).client_traffic, ClientTraffic::None);
     story.offsets(400, 2, 101, 7);
@@ -255,8 +365,12 @@ fn growing_logs_show_client_traffic() {
 
 #[test]
 fn log_ends_are_requested_unless_the_broker_lags() {
-    let offsets =
-        |probes: &[ProbeRequest]| probes.iter().filter(|probe| matches!(probe, ProbeRequest::Offsets { .. })).count();
+    let offsets = |probes: &[ProbeRequest]| {
+        probes
+            .iter()
+            .filter(|probe| matches!(probe, ProbeRequest::Offsets { .. }))
+            .count()
+    };
     let mut story = Story::healthy();
     refused_twice(&mut story);
     for (ms, expected) in [(199, 0), (200, 1), (499, 1), (500, 2)] {
@@ -266,7 +380,11 @@ fn log_ends_are_requested_unless_the_broker_lags() {
     for ms in (600..60_000).step_by(100) {
         story.tick(ms);
     }
-    assert_eq!(offsets(&story.probes), 10, "the number of requests is limited");
+    assert_eq!(
+        offsets(&story.probes),
+        10,
+        "the number of requests is limited"
+    );
     let mut lagging = Story::healthy();
     for (ms, offset) in [(0, 10), (500, 11), (1000, 12)] {
         lagging.metadata_lag(ms, [Some(10), Some(offset), Some(offset)]);
@@ -281,8 +399,7 @@ fn missing_log_ends_are_requested_at_once() {
     let mut story = Story::healthy();
     story.tracker.readings.log_ends.remove(&BrokerId(2));
     refused_twice(&mut story);
-    let requests_six =
-        |probe: &ProbeRequest| matches!(probe, ProbeRequest::Offsets { partitions, .. } if partitions.len() == 6);
+    let requests_six = |probe: &ProbeRequest| matches!(probe, ProbeRequest::Offsets { partitions, .. } if partitions.len() == 6);
     assert!(story.probes.iter().any(requests_six), "{:?}", story.probes);
 }
 
@@ -305,7 +422,11 @@ fn long_pause_extends_the_timeout_for_a_day() {
     let mut story = Story::healthy();
     let timeout_ms = |story: &Story, ms| story.sees(ms).timeout.as_millis();
     story.pauses(10_000, 1900);
-    assert_eq!(timeout_ms(&story, 20_000), 3000, "the usual timeout is long enough");
+    assert_eq!(
+        timeout_ms(&story, 20_000),
+        3000,
+        "the usual timeout is long enough"
+    );
     story.pauses(20_000, 2200);
     assert_eq!(timeout_ms(&story, 30_000), 3300);
     story.pauses(30_000, 2100);
@@ -313,7 +434,10 @@ fn long_pause_extends_the_timeout_for_a_day() {
     story.pauses(40_000, 5000);
     assert_eq!(timeout_ms(&story, 50_000), 6000, "there is an upper limit");
     let day = 24 * 3_600_000;
-    assert_eq!((timeout_ms(&story, day), timeout_ms(&story, day + 50_000)), (6000, 3000));
+    assert_eq!(
+        (timeout_ms(&story, day), timeout_ms(&story, day + 50_000)),
+        (6000, 3000)
+    );
 }
 
 #[test]
@@ -335,7 +459,10 @@ fn slow_answers_are_reported_in_steps_of_half_a_second() {
         (0..answers).for_each(|_| {
             story.fact(at(10_000), answered(1, at(10_000 - took)));
         });
-        story.sees(10_000).slow_answers.map(|delay| delay.as_millis())
+        story
+            .sees(10_000)
+            .slow_answers
+            .map(|delay| delay.as_millis())
     };
     assert_eq!(delay_after(50, 300), None);
     assert_eq!(delay_after(1, 1400), None, "one slow answer is not enough");
@@ -346,9 +473,15 @@ fn slow_answers_are_reported_in_steps_of_half_a_second() {
 #[test]
 fn broker_that_accepts_no_new_connections_still_counts_as_reachable() {
     let mut story = Story::healthy();
-    let new_connection = |error: Option<ProbeError>| Fact::NewConnection { broker: BrokerId(1), error };
+    let new_connection = |error: Option<ProbeError>| Fact::NewConnection {
+        broker: BrokerId(1),
+        error,
+    };
     story.fact(at(10), new_connection(Some(ProbeError::ConnectionLimit)));
-    assert_eq!(story.sees(20).new_connection_error, Some(ProbeError::ConnectionLimit));
+    assert_eq!(
+        story.sees(20).new_connection_error,
+        Some(ProbeError::ConnectionLimit)
+    );
     assert_eq!(story.reachability(), Reachability::Reachable);
     story.fact(at(30), new_connection(None));
     assert_eq!(story.sees(40).new_connection_error, None);
@@ -367,7 +500,10 @@ fn pause_of_this_node_does_not_count_as_a_pause_of_the_broker() {
     let mut story = Story::healthy();
     story.answers(5000);
     assert_eq!(story.sees(5000).timeout, Duration::from_secs(3));
-    let late = LocalHealthSample { timer_lag: Duration::from_secs(5), slowest_fsync: Duration::ZERO };
+    let late = LocalHealthSample {
+        timer_lag: Duration::from_secs(5),
+        slowest_fsync: Duration::ZERO,
+    };
     story.fact(at(10_000), Fact::LocalHealth(late));
     story.tick(10_000);
     story.answers(10_001);
@@ -388,8 +524,14 @@ fn closed_connection_shortens_the_timeout() {
 fn status_shows_pause_and_timeout() {
     let mut story = Story::healthy();
     story.pauses(10_000, 2200);
-    let view = story.tracker.detection(BrokerId(1), at(20_000)).expect("known");
-    assert_eq!((view.longest_pause.as_millis(), view.timeout.as_millis()), (2200, 3300));
+    let view = story
+        .tracker
+        .detection(BrokerId(1), at(20_000))
+        .expect("known");
+    assert_eq!(
+        (view.longest_pause.as_millis(), view.timeout.as_millis()),
+        (2200, 3300)
+    );
     assert_eq!(story.tracker.detection(BrokerId(9), at(0)), None);
 }
 
@@ -406,8 +548,13 @@ fn crash_causes_one_metadata_request_to_brokers() {
     let mut story = Story::healthy();
     story.tracker.readings = Readings::default();
     story.tracker.readings.note_topology(&topology_reading(0));
-    let requests =
-        |story: &Story| story.probes.iter().filter(|probe| matches!(probe, ProbeRequest::Topology { .. })).count();
+    let requests = |story: &Story| {
+        story
+            .probes
+            .iter()
+            .filter(|probe| matches!(probe, ProbeRequest::Topology { .. }))
+            .count()
+    };
     story.connection_event(10, ConnectionEvent::Closed);
     assert_eq!(requests(&story), 0, "the broker may still be reachable");
     refused_twice(&mut story);
@@ -426,18 +573,33 @@ fn metadata_is_reported_at_once_while_a_broker_is_unreachable() {
 fn killed_broker_lags_after_the_grace_period() {
     let mut story = Story::caught_up();
     story.metadata_lag(1250, [Some(12); 3]);
-    assert_eq!(story.sees(1300).metadata_lag.state, MetadataLagState::CaughtUp);
+    assert_eq!(
+        story.sees(1300).metadata_lag.state,
+        MetadataLagState::CaughtUp
+    );
     refused_twice_after(&mut story, 1300);
     story.metadata_lag(1360, [Some(12); 3]);
-    assert_eq!(story.sees(1400).metadata_lag.records_since_unreachable, 0, "there is no new record yet");
+    assert_eq!(
+        story.sees(1400).metadata_lag.records_since_unreachable,
+        0,
+        "there is no new record yet"
+    );
     story.metadata_lag(1500, [Some(12), Some(13), Some(13)]);
-    assert_eq!(story.sees(1510).metadata_lag.state, MetadataLagState::CaughtUp, "still within the grace period");
+    assert_eq!(
+        story.sees(1510).metadata_lag.state,
+        MetadataLagState::CaughtUp,
+        "still within the grace period"
+    );
     story.metadata_lag(1544, [Some(12), Some(13), Some(13)]);
     assert_eq!(story.sees(1550).metadata_lag.records_since_unreachable, 0);
     story.metadata_lag(1545, [Some(12), Some(13), Some(13)]);
     let quorum = story.sees(1600).metadata_lag;
     assert_eq!(
-        (quorum.state, quorum.records_since_unreachable, quorum.lagged_since_unreachable),
+        (
+            quorum.state,
+            quorum.records_since_unreachable,
+            quorum.lagged_since_unreachable
+        ),
         (MetadataLagState::Lagging(1), 1, true)
     );
 }
@@ -450,7 +612,11 @@ fn broker_cut_off_from_clients_catches_up() {
     story.metadata_lag(1400, [Some(13); 3]);
     let quorum = story.sees(1410).metadata_lag;
     assert_eq!(
-        (quorum.state, quorum.records_since_unreachable, quorum.lagged_since_unreachable),
+        (
+            quorum.state,
+            quorum.records_since_unreachable,
+            quorum.lagged_since_unreachable
+        ),
         (MetadataLagState::CaughtUp, 1, false)
     );
 }
@@ -458,7 +624,8 @@ fn broker_cut_off_from_clients_catches_up() {
 #[test]
 fn offset_reached_before_the_failure_does_not_count() {
     let mut story = Story::caught_up();
-    // All brokers reached offset 13 at 1100 ms, and b1 died at 1300 ms. The first reading after the failure shows 13.
+    // All brokers reached offset 13 at 1100 ms, and b1 died at 1300 ms. The first reading after the
+    // failure shows 13.
     refused_twice_after(&mut story, 1300);
     story.metadata_lag(1360, [Some(13); 3]);
     assert_eq!(story.sees(1370).metadata_lag.records_since_unreachable, 0);
@@ -475,20 +642,38 @@ fn broker_missing_in_the_answer_lags() {
 #[test]
 fn lag_is_unknown_for_two_records_after_a_controller_change() {
     let mut story = Story::caught_up();
-    assert_eq!(story.sees(1010).metadata_lag.state, MetadataLagState::CaughtUp);
+    assert_eq!(
+        story.sees(1010).metadata_lag.state,
+        MetadataLagState::CaughtUp
+    );
     story.quorum_reading(8, 1250, [None, Some(12), Some(12)]);
-    assert_eq!(story.sees(1260).metadata_lag.state, MetadataLagState::Unknown);
+    assert_eq!(
+        story.sees(1260).metadata_lag.state,
+        MetadataLagState::Unknown
+    );
     story.quorum_reading(8, 1500, [None, Some(13), Some(13)]);
-    assert_eq!(story.sees(1510).metadata_lag.state, MetadataLagState::Unknown);
+    assert_eq!(
+        story.sees(1510).metadata_lag.state,
+        MetadataLagState::Unknown
+    );
     story.quorum_reading(8, 2000, [None, Some(14), Some(14)]);
-    assert_eq!(story.sees(2010).metadata_lag.state, MetadataLagState::Missing);
+    assert_eq!(
+        story.sees(2010).metadata_lag.state,
+        MetadataLagState::Missing
+    );
 }
 
 #[test]
 fn old_reading_makes_lag_and_controller_unknown() {
     let story = Story::caught_up();
     assert!(story.tracker.report(at(3000)).reaches_controller);
-    assert_eq!(story.sees(3005).metadata_lag.state, MetadataLagState::CaughtUp);
+    assert_eq!(
+        story.sees(3005).metadata_lag.state,
+        MetadataLagState::CaughtUp
+    );
     assert!(!story.tracker.report(at(3006)).reaches_controller);
-    assert_eq!(story.sees(3006).metadata_lag.state, MetadataLagState::Unknown);
+    assert_eq!(
+        story.sees(3006).metadata_lag.state,
+        MetadataLagState::Unknown
+    );
 }

@@ -47,12 +47,19 @@ pub enum SnapshotFileError {
     #[error("it is not a file of `tanist snapshot`")]
     OtherFormat,
     #[error(
-        "it has version {0}, but this program reads version {RECORD_VERSION}: use the Tanist that wrote it, or take a new one"
+        "it has version {0}, but this program reads version {RECORD_VERSION}: use the Tanist \
+         that wrote it, or take a new one"
     )]
     OtherVersion(u16),
-    #[error("it is cut off or was changed, because its checksum is wrong: copy it again, or take a new one")]
+    #[error(
+        "it is cut off or was changed, because its checksum is wrong: copy it again, or take a \
+         new one"
+    )]
     Damaged,
-    #[error("this version of Tanist cannot read it ({0}): use the Tanist that wrote it, or take a new one")]
+    #[error(
+        "this version of Tanist cannot read it ({0}): use the Tanist that wrote it, or take a \
+         new one"
+    )]
     Unreadable(String),
 }
 
@@ -75,7 +82,8 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Replaces all names that people have chosen. No decision depends on them. A snapshot contains no addresses.
+    /// Replaces all names that people have chosen. No decision depends on them. A snapshot contains
+    /// no addresses.
     #[must_use]
     pub fn anonymous(mut self) -> Self {
         let topology = Arc::make_mut(&mut self.snapshot.topology);
@@ -83,13 +91,24 @@ impl ClusterSnapshot {
         for (number, topic) in (1_u64..).zip(topology.topics.values_mut()) {
             topic.name = format!("topic{number}");
         }
-        let racks: BTreeSet<Rack> = topology.brokers.values().filter_map(|broker| broker.rack.clone()).collect();
+        let racks: BTreeSet<Rack> = topology
+            .brokers
+            .values()
+            .filter_map(|broker| broker.rack.clone())
+            .collect();
         let numbers: BTreeMap<Rack, u64> = racks.into_iter().zip(1..).collect();
         for broker in topology.brokers.values_mut() {
-            broker.rack =
-                broker.rack.as_ref().and_then(|rack| numbers.get(rack)).map(|number| Rack(format!("r{number}")));
+            broker.rack = broker
+                .rack
+                .as_ref()
+                .and_then(|rack| numbers.get(rack))
+                .map(|number| Rack(format!("r{number}")));
         }
-        for observation in self.snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut())
+        for observation in self
+            .snapshot
+            .reports
+            .values_mut()
+            .flat_map(|received| received.report.brokers.values_mut())
         {
             observation.listener = Listener("listener".into());
         }
@@ -101,14 +120,22 @@ impl ClusterSnapshot {
     /// Returns the content of the file. Errors: those of the serializer.
     pub fn to_text(&self) -> serde_json::Result<String> {
         let body = serde_json::to_string(self)?;
-        let header = Header { format: FORMAT.to_owned(), version: RECORD_VERSION, sha256: sha256(body.as_bytes()) };
+        let header = Header {
+            format: FORMAT.to_owned(),
+            version: RECORD_VERSION,
+            sha256: sha256(body.as_bytes()),
+        };
         Ok(format!("{}\n{body}\n", serde_json::to_string(&header)?))
     }
 
     pub fn from_file_content(content: &[u8]) -> Result<Self, SnapshotFileError> {
         let mut lines = content.splitn(2, |byte| *byte == b'\n');
-        let header = lines.next().and_then(|line| serde_json::from_slice::<Header>(line).ok());
-        let header = header.filter(|header| header.format == FORMAT).ok_or(SnapshotFileError::OtherFormat)?;
+        let header = lines
+            .next()
+            .and_then(|line| serde_json::from_slice::<Header>(line).ok());
+        let header = header
+            .filter(|header| header.format == FORMAT)
+            .ok_or(SnapshotFileError::OtherFormat)?;
         if header.version != RECORD_VERSION {
             return Err(SnapshotFileError::OtherVersion(header.version));
         }
@@ -116,6 +143,7 @@ impl ClusterSnapshot {
         if sha256(body) != header.sha256 {
             return Err(SnapshotFileError::Damaged);
         }
-        serde_json::from_slice(body).map_err(|error| SnapshotFileError::Unreadable(error.to_string()))
+        serde_json::from_slice(body)
+            .map_err(|error| SnapshotFileError::Unreadable(error.to_string()))
     }
 }

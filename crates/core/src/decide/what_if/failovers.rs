@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use super::{DryRun, Failure};
 use crate::decide::detect::detect_broker;
-use crate::decide::evaluate::{EvaluatedFinding, Remedy, conclusion, evaluate_finding, evaluate_together};
+use crate::decide::evaluate::{
+    EvaluatedFinding, Remedy, conclusion, evaluate_finding, evaluate_together,
+};
 use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
 use crate::decide::together::group;
 use tanist_model::checkup::BrokerFailure;
@@ -28,7 +30,8 @@ const LASTED: Duration = Duration::from_secs(1);
 /// The records that Kafka has added to its metadata log meanwhile.
 const METADATA_RECORDS: u32 = 2;
 
-/// Whole plans are only listed until they cover this many partitions. Those for a large rack have dozens of megabytes.
+/// Whole plans are only listed until they cover this many partitions. Those for a large rack have
+/// dozens of megabytes.
 const DETAILED_PARTITIONS_MAX: usize = 5_000;
 
 /// What Tanist would do about a failure.
@@ -47,22 +50,43 @@ pub(super) struct Failovers {
 }
 
 impl Failovers {
-    /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before it. A plan that the guard holds
-    /// back gets another try after the others, because they may have replaced a dead leader that was in its way.
+    /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before
+    /// it. A plan that the guard holds back gets another try after the others, because they may
+    /// have replaced a dead leader that was in its way.
     pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
-        let (mut snapshot, awaited) = (failed_snapshot(dry_run, failure), awaited_log_ends(dry_run, failure));
-        let mut failovers = Self { unread_replicas: awaited.len(), ..Self::default() };
-        snapshot.log_ends.extend(awaited.into_iter().map(|((id, broker), end)| (id, broker, end)));
-        let mut waiting: Vec<BrokerId> =
-            failure.brokers.iter().copied().filter(|broker| !dry_run.is_down(*broker)).collect();
+        let (mut snapshot, awaited) = (
+            failed_snapshot(dry_run, failure),
+            awaited_log_ends(dry_run, failure),
+        );
+        let mut failovers = Self {
+            unread_replicas: awaited.len(),
+            ..Self::default()
+        };
+        snapshot.log_ends.extend(
+            awaited
+                .into_iter()
+                .map(|((id, broker), end)| (id, broker, end)),
+        );
+        let mut waiting: Vec<BrokerId> = failure
+            .brokers
+            .iter()
+            .copied()
+            .filter(|broker| !dry_run.is_down(*broker))
+            .collect();
         failovers.decide_together(&mut waiting, dry_run, question, &mut snapshot);
         loop {
-            let decided =
-                waiting.iter().map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
+            let decided = waiting
+                .iter()
+                .map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
             let (held, others): (Vec<_>, Vec<_>) = decided.partition(|decision| {
-                matches!(decision.conclusion.reaction, ActionSummary::DoesNotAct(Inaction::Held(_)))
+                matches!(
+                    decision.conclusion.reaction,
+                    ActionSummary::DoesNotAct(Inaction::Held(_))
+                )
             });
-            let has_acted = others.iter().any(|decision| decision.conclusion.reaction.has_plan_to_run());
+            let has_acted = others
+                .iter()
+                .any(|decision| decision.conclusion.reaction.has_plan_to_run());
             failovers.decisions.extend(others);
             if !has_acted {
                 failovers.decisions.extend(held);
@@ -81,14 +105,28 @@ impl Failovers {
         snapshot: &mut Snapshot,
     ) {
         let policy = &dry_run.cluster.policy;
-        let findings = waiting.iter().filter_map(|broker| detect_broker(*broker, snapshot, policy)).collect();
+        let findings = waiting
+            .iter()
+            .filter_map(|broker| detect_broker(*broker, snapshot, policy))
+            .collect();
 
-        for group in group(findings, snapshot, policy).into_iter().filter(|group| group.len() > 1) {
+        for group in group(findings, snapshot, policy)
+            .into_iter()
+            .filter(|group| group.len() > 1)
+        {
             let brokers: Vec<BrokerId> = group.iter().map(|finding| finding.broker).collect();
             snapshot.topology = Arc::new(self.topology_of(&brokers, dry_run));
-            let Some(joint) = evaluate_together(&group, snapshot, policy) else { continue };
+            let Some(joint) = evaluate_together(&group, snapshot, policy) else {
+                continue;
+            };
 
-            let first = self.forecast(joint.finding.broker, Some(joint), dry_run, question, snapshot);
+            let first = self.forecast(
+                joint.finding.broker,
+                Some(joint),
+                dry_run,
+                question,
+                snapshot,
+            );
             let conclusion = first.conclusion.clone();
             self.decisions.push(first);
             for &broker in brokers.iter().skip(1) {
@@ -112,9 +150,15 @@ impl Failovers {
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
         snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
-        let evaluation =
-            detect_broker(broker, snapshot, policy).map(|finding| evaluate_finding(finding, snapshot, policy));
-        self.forecast(broker, evaluation.map(without_shutdown), dry_run, question, snapshot)
+        let evaluation = detect_broker(broker, snapshot, policy)
+            .map(|finding| evaluate_finding(finding, snapshot, policy));
+        self.forecast(
+            broker,
+            evaluation.map(without_shutdown),
+            dry_run,
+            question,
+            snapshot,
+        )
     }
 
     /// Sums up a decision, and carries out its plan on the snapshot.
@@ -127,21 +171,37 @@ impl Failovers {
         snapshot: &mut Snapshot,
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
-        let (finding, remedy) = evaluation.map(|evaluation| (evaluation.finding, evaluation.remedy)).unzip();
+        let (finding, remedy) = evaluation
+            .map(|evaluation| (evaluation.finding, evaluation.remedy))
+            .unzip();
         let reaction = match &remedy {
-            Some(remedy) => ActionSummary::of(policy.mode, remedy.ruling(), remedy.inaction().as_ref()),
+            Some(remedy) => {
+                ActionSummary::of(policy.mode, remedy.ruling(), remedy.inaction().as_ref())
+            }
             None => ActionSummary::DoesNotNotice,
         };
-        let conclusion = conclusion(finding.as_ref(), remedy.as_ref().and_then(Remedy::plan), reaction);
-        let mut decision = ForecastDecision { broker, conclusion, left_in_isr: Vec::new(), plan: None };
-        let Some(Remedy::Plan(guarded)) = remedy else { return decision };
+        let conclusion = conclusion(
+            finding.as_ref(),
+            remedy.as_ref().and_then(Remedy::plan),
+            reaction,
+        );
+        let mut decision = ForecastDecision {
+            broker,
+            conclusion,
+            left_in_isr: Vec::new(),
+            plan: None,
+        };
+        let Some(Remedy::Plan(guarded)) = remedy else {
+            return decision;
+        };
         let plan = guarded.plan;
         let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
         self.note_scores(&plan);
         if decision.conclusion.reaction.has_plan_to_run() {
             if question.review && self.review.is_none() {
                 let mut brief = build_brief(finding.as_ref(), &plan, snapshot);
-                brief.rule_check = plan_rule_check(&plan, &snapshot.topology, policy, dry_run.cluster.wall_ms);
+                brief.rule_check =
+                    plan_rule_check(&plan, &snapshot.topology, policy, dry_run.cluster.wall_ms);
                 self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
             }
             self.carry_out(&plan, dry_run, snapshot);
@@ -151,15 +211,27 @@ impl Failovers {
         decision
     }
 
-    /// Returns the topology with only the partitions of these brokers. Their decision depends on no others, and is much faster.
+    /// Returns the topology with only the partitions of these brokers. Their decision depends on no
+    /// others, and is much faster.
     fn topology_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> Topology {
         let whole = dry_run.topology;
-        let mut hosted: Vec<PartitionId> = brokers.iter().flat_map(|broker| dry_run.hosted(*broker)).copied().collect();
+        let mut hosted: Vec<PartitionId> = brokers
+            .iter()
+            .flat_map(|broker| dry_run.hosted(*broker))
+            .copied()
+            .collect();
         hosted.sort();
 
-        let partition = |id: &PartitionId| Some((*id, self.changed.get(id).or(whole.partitions.get(id))?.clone()));
+        let partition = |id: &PartitionId| {
+            Some((
+                *id,
+                self.changed.get(id).or(whole.partitions.get(id))?.clone(),
+            ))
+        };
         let topic = |of_topic: &[PartitionId]| whole.topics.get_key_value(&of_topic.first()?.topic);
-        let topics = hosted.chunk_by(|one, next| one.topic == next.topic).filter_map(topic);
+        let topics = hosted
+            .chunk_by(|one, next| one.topic == next.topic)
+            .filter_map(topic);
         Topology {
             cluster: whole.cluster.clone(),
             brokers: whole.brokers.clone(),
@@ -170,27 +242,45 @@ impl Failovers {
 
     fn note_scores(&mut self, plan: &Plan) {
         for choice in &plan.choices {
-            let scored = choice.candidates.iter().filter_map(|candidate| match candidate.result {
-                CandidateResult::Score(score) => Some((candidate.broker, score)),
-                CandidateResult::Ineligible(_) => None,
-            });
+            let scored = choice
+                .candidates
+                .iter()
+                .filter_map(|candidate| match candidate.result {
+                    CandidateResult::Score(score) => Some((candidate.broker, score)),
+                    CandidateResult::Ineligible(_) => None,
+                });
             let mut scored: Vec<_> = scored.collect();
             scored.sort_by_key(|(broker, score)| score.key(*broker));
-            let scores: Vec<_> = scored.iter().map(|(broker, score)| (*broker, score.weighted_permille)).collect();
-            self.scores.extend(choice.partitions.iter().map(|id| (id, scores.clone())));
+            let scores: Vec<_> = scored
+                .iter()
+                .map(|(broker, score)| (*broker, score.weighted_permille))
+                .collect();
+            self.scores
+                .extend(choice.partitions.iter().map(|id| (id, scores.clone())));
         }
     }
 
-    /// Changes the partitions and the loads as Kafka would. The leader epochs stay, so that the log ends remain comparable.
+    /// Changes the partitions and the loads as Kafka would. The leader epochs stay, so that the log
+    /// ends remain comparable.
     fn carry_out(&mut self, plan: &Plan, dry_run: &DryRun<'_>, snapshot: &mut Snapshot) {
         for step in &plan.steps {
             self.has_fast_failover |= matches!(step.action, Action::RemoveFromIsr { .. });
-            for (moved, id) in
-                step.action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+            for (moved, id) in step
+                .action
+                .moves()
+                .iter()
+                .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
             {
-                let Some(before) = dry_run.topology.partitions.get(&id) else { continue };
+                let Some(before) = dry_run.topology.partitions.get(&id) else {
+                    continue;
+                };
                 let partition = self.changed.entry(id).or_insert_with(|| before.clone());
-                dry_run.move_load(&id, partition.leader, Some(moved.new_leader), &mut snapshot.loads);
+                dry_run.move_load(
+                    &id,
+                    partition.leader,
+                    Some(moved.new_leader),
+                    &mut snapshot.loads,
+                );
                 partition.leader = Some(moved.new_leader);
                 partition.replicas.clone_from(&moved.new_replicas);
                 if let Action::RemoveFromIsr { broker, .. } = &step.action {
@@ -201,7 +291,8 @@ impl Failovers {
     }
 }
 
-/// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked about a failure, though.
+/// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked
+/// about a failure, though.
 fn without_shutdown(mut evaluation: EvaluatedFinding) -> EvaluatedFinding {
     if evaluation.finding.kind == FindingKind::BrokerShutDown {
         evaluation.finding.kind = FindingKind::BrokerCrashed;
@@ -217,18 +308,27 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     // A running plan ends within seconds. An isolation comes later than the failover.
     (constraints.in_flight, constraints.isolation) = (None, None);
     // An earlier outage would give the new one its name.
-    for (_, record) in constraints.brokers.iter_mut().filter(|(broker, _)| failure.brokers.contains(broker)) {
+    for (_, record) in constraints
+        .brokers
+        .iter_mut()
+        .filter(|(broker, _)| failure.brokers.contains(broker))
+    {
         record.outage = None;
     }
     let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
-        let other = partition.leader.filter(|leader| !failure.brokers.contains(leader) && 1 < partition.isr.len());
+        let other = partition
+            .leader
+            .filter(|leader| !failure.brokers.contains(leader) && 1 < partition.isr.len());
         other.is_some_and(|leader| snapshot.records_in_per_sec.get(id, leader).is_some())
     });
     for received in snapshot.reports.values_mut() {
         received.report.reaches_controller &= failure.controllers != ControllersAfter::LoseMajority;
         for (broker, observation) in &mut received.report.brokers {
             if failure.brokers.contains(broker) {
-                let led = snapshot.loads.get(broker).map_or(0, |load| load.partitions_led);
+                let led = snapshot
+                    .loads
+                    .get(broker)
+                    .map_or(0, |load| load.partitions_led);
                 observe(failure.fault, led, has_other_traffic, observation);
             }
         }
@@ -236,22 +336,43 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     snapshot
 }
 
-/// Returns the log ends for which a real failover would wait: those of new replicas, which the regular probe has not read yet.
+/// Returns the log ends for which a real failover would wait: those of new replicas, which the
+/// regular probe has not read yet.
 ///
-/// Without them, a healthy replica would not be eligible, and the forecast would name another leader than the failover. A replica
-/// that is in sync is taken to be as long as the others. Brokers that do not answer the probe at all get none.
-fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> BTreeMap<(PartitionId, BrokerId), LogEnd> {
-    let Snapshot { log_ends, missing, .. } = &dry_run.cluster.snapshot;
+/// Without them, a healthy replica would not be eligible, and the forecast would name another
+/// leader than the failover. A replica that is in sync is taken to be as long as the others.
+/// Brokers that do not answer the probe at all get none.
+fn awaited_log_ends(
+    dry_run: &DryRun<'_>,
+    failure: &Failure,
+) -> BTreeMap<(PartitionId, BrokerId), LogEnd> {
+    let Snapshot {
+        log_ends, missing, ..
+    } = &dry_run.cluster.snapshot;
     let mut awaited = BTreeMap::new();
-    for id in failure.brokers.iter().flat_map(|failed| dry_run.hosted(*failed)) {
-        let Some(partition) = dry_run.topology.partitions.get(id) else { continue };
+    for id in failure
+        .brokers
+        .iter()
+        .flat_map(|failed| dry_run.hosted(*failed))
+    {
+        let Some(partition) = dry_run.topology.partitions.get(id) else {
+            continue;
+        };
         let in_sync = || partition.isr.iter().copied();
         let is_awaited = |broker: &BrokerId| {
             log_ends.get(id, *broker).is_none() && !missing.contains(&MissingData::LogEnds(*broker))
         };
         for broker in in_sync().filter(is_awaited) {
-            let longest = in_sync().filter_map(|other| log_ends.get(id, other)).max_by_key(|end| end.offset);
-            awaited.insert((*id, broker), longest.unwrap_or(LogEnd { offset: Offset(0), leader_epoch: None }));
+            let longest = in_sync()
+                .filter_map(|other| log_ends.get(id, other))
+                .max_by_key(|end| end.offset);
+            awaited.insert(
+                (*id, broker),
+                longest.unwrap_or(LogEnd {
+                    offset: Offset(0),
+                    leader_epoch: None,
+                }),
+            );
         }
     }
     awaited
@@ -259,21 +380,42 @@ fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> BTreeMap<(Partit
 
 /// Changes a node's observation of a broker that leads `led` partitions.
 ///
-/// Only records that other leaders get can show that the followers of this one work. Without them, a person decides.
-fn observe(fault: BrokerFailure, led: u32, has_other_traffic: bool, observation: &mut BrokerObservation) {
-    let gray =
-        |kind, is_certain| Some(GrayFailure { kind, lasts: LASTED, partitions: led, is_certain, acks_one_records: 0 });
+/// Only records that other leaders get can show that the followers of this one work. Without them,
+/// a person decides.
+fn observe(
+    fault: BrokerFailure,
+    led: u32,
+    has_other_traffic: bool,
+    observation: &mut BrokerObservation,
+) {
+    let gray = |kind, is_certain| {
+        Some(GrayFailure {
+            kind,
+            lasts: LASTED,
+            partitions: led,
+            is_certain,
+            acks_one_records: 0,
+        })
+    };
     (observation.reachability, observation.gray_failure) = match fault {
         BrokerFailure::Crash => (Reachability::Refused, None),
         BrokerFailure::Hang | BrokerFailure::ClientsCutOff => (Reachability::TimedOut, None),
-        BrokerFailure::DiskStalled => (Reachability::Reachable, gray(FindingKind::DiskStalled, true)),
-        BrokerFailure::FollowersCutOff => {
-            (Reachability::Reachable, gray(FindingKind::FollowersCutOff, has_other_traffic))
-        }
+        BrokerFailure::DiskStalled => (
+            Reachability::Reachable,
+            gray(FindingKind::DiskStalled, true),
+        ),
+        BrokerFailure::FollowersCutOff => (
+            Reachability::Reachable,
+            gray(FindingKind::FollowersCutOff, has_other_traffic),
+        ),
     };
     let lags = fault.stops_copying();
     observation.metadata_lag = MetadataLag {
-        state: if lags { MetadataLagState::Lagging(METADATA_RECORDS.into()) } else { MetadataLagState::CaughtUp },
+        state: if lags {
+            MetadataLagState::Lagging(METADATA_RECORDS.into())
+        } else {
+            MetadataLagState::CaughtUp
+        },
         records_since_unreachable: METADATA_RECORDS,
         lagged_since_unreachable: lags,
         caught_up_records: if lags { 0 } else { METADATA_RECORDS },

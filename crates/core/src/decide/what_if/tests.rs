@@ -9,23 +9,50 @@ use tanist_model::operator::impact::BrokerTrouble;
 use tanist_model::snapshot::IsolationLimits;
 use tanist_text::render::{self, Style};
 
-const SIX: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\nbroker b4 rack a\nbroker b5 rack b\nbroker b6 rack c\n\
-    p0..p3 led b1 of 1,2,3 isr 1,2,3 min 2\np4..p7 led b4 of 4,2,3 isr 4,2,3\np8..p9 led b2 of 2,3,1 isr 2,3,1\n\
-    p10..p11 led b5 of 5,6,4 isr 5,6,4\ngrows p8 100 50000\n";
+const SIX: &str = "broker b1 rack a\n\
+                   broker b2 rack b\n\
+                   broker b3 rack c\n\
+                   broker b4 rack a\n\
+                   broker b5 rack b\n\
+                   broker b6 rack c\n\
+                   p0..p3 led b1 of 1,2,3 isr 1,2,3 min 2\n\
+                   p4..p7 led b4 of 4,2,3 isr 4,2,3\n\
+                   p8..p9 led b2 of 2,3,1 isr 2,3,1\n\
+                   p10..p11 led b5 of 5,6,4 isr 5,6,4\n\
+                   grows p8 100 50000\n";
 
 fn cluster(text: &str) -> ClusterSnapshot {
     let (snapshot, policy) = parse(text);
-    ClusterSnapshot::new(snapshot, FreshFailures::default(), &Readings::default(), &policy, 0)
+    ClusterSnapshot::new(
+        snapshot,
+        FreshFailures::default(),
+        &Readings::default(),
+        &policy,
+        0,
+    )
 }
 
 /// Reads a question such as "b1 rack:a".
 fn ask(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> OperatorResponse {
-    let failed = failed.split_whitespace().map(|target| target.parse().unwrap()).collect();
-    answer(cluster, &WhatIf { failed, fault, ..WhatIf::default() }, |_, _| ())
+    let failed = failed
+        .split_whitespace()
+        .map(|target| target.parse().unwrap())
+        .collect();
+    answer(
+        cluster,
+        &WhatIf {
+            failed,
+            fault,
+            ..WhatIf::default()
+        },
+        |_, _| (),
+    )
 }
 
 fn view(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> WhatIfView {
-    let OperatorResponse::WhatIf(view) = ask(cluster, failed, fault) else { panic!("{failed} is unknown") };
+    let OperatorResponse::WhatIf(view) = ask(cluster, failed, fault) else {
+        panic!("{failed} is unknown")
+    };
     *view
 }
 
@@ -85,17 +112,37 @@ fn new_replica_is_eligible_before_its_log_end_is_read() {
     let leaders = |cluster: &ClusterSnapshot| view(cluster, "b1", BrokerFailure::Crash).leaders;
     let mut partly_read = cluster(&format!("{SIX}ends p0..p3 1=1000 3=1000"));
     assert_eq!(leaders(&partly_read), leaders(&cluster(SIX)));
-    assert!(verdict(&partly_read, "b1", BrokerFailure::Crash).contains("not read the log ends of 4 new replicas yet"));
+    assert!(
+        verdict(&partly_read, "b1", BrokerFailure::Crash)
+            .contains("not read the log ends of 4 new replicas yet")
+    );
 
-    partly_read.snapshot.missing.insert(MissingData::LogEnds(BrokerId(2)));
-    assert!(leaders(&partly_read).iter().all(|group| group.with_tanist == Some(BrokerId(3))));
+    partly_read
+        .snapshot
+        .missing
+        .insert(MissingData::LogEnds(BrokerId(2)));
+    assert!(
+        leaders(&partly_read)
+            .iter()
+            .all(|group| group.with_tanist == Some(BrokerId(3)))
+    );
 }
 
 #[test]
 fn brokers_that_share_a_partition_are_replaced_together() {
-    let view = view(&cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")), "rack:a", BrokerFailure::Crash);
-    let decided = view.decisions.iter().map(|decision| (decision.broker.0, &decision.conclusion.reaction));
-    assert_eq!(decided.collect::<Vec<_>>(), [(1, &ActionSummary::Acts), (4, &ActionSummary::Acts)]);
+    let view = view(
+        &cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")),
+        "rack:a",
+        BrokerFailure::Crash,
+    );
+    let decided = view
+        .decisions
+        .iter()
+        .map(|decision| (decision.broker.0, &decision.conclusion.reaction));
+    assert_eq!(
+        decided.collect::<Vec<_>>(),
+        [(1, &ActionSummary::Acts), (4, &ActionSummary::Acts)]
+    );
 }
 
 #[test]
@@ -144,7 +191,10 @@ fn each_fault_gets_its_finding() {
     let cluster = cluster(SIX);
     let mut text = String::new();
     for fault in [Crash, Hang, DiskStalled, FollowersCutOff, ClientsCutOff] {
-        let finding = view(&cluster, "b1", fault).decisions[0].conclusion.finding.unwrap();
+        let finding = view(&cluster, "b1", fault).decisions[0]
+            .conclusion
+            .finding
+            .unwrap();
         assert_eq!(BrokerFailure::from_finding(finding), Some(fault));
         text += &verdict(&cluster, "b1", fault);
     }
@@ -178,11 +228,19 @@ fn plan_that_does_not_run_by_itself_saves_nothing() {
     observing.policy.mode = Mode::Observe;
     let cases = [
         (observing, "b1", BrokerFailure::DiskStalled),
-        (cluster(&format!("{SIX}paused")), "b1", BrokerFailure::ClientsCutOff),
+        (
+            cluster(&format!("{SIX}paused")),
+            "b1",
+            BrokerFailure::ClientsCutOff,
+        ),
         // No other leader has traffic.
         (cluster(SIX), "b2", BrokerFailure::FollowersCutOff),
     ];
-    assert!(cases.iter().all(|(cluster, failed, fault)| !view(cluster, failed, *fault).is_safe()));
+    assert!(
+        cases
+            .iter()
+            .all(|(cluster, failed, fault)| !view(cluster, failed, *fault).is_safe())
+    );
     expect![[r#"
         If b1 has a disk that hangs now, 4 partitions of t1 refuse writes with acks=all.
         The mode is observe, so Tanist only records its plan, and Kafka does not notice this failure. With that plan, writes would work again after about 3.2 s.
@@ -202,25 +260,49 @@ fn plan_that_does_not_run_by_itself_saves_nothing() {
 #[test]
 fn broker_with_a_gray_failure_takes_over_nothing() {
     let view = view(&cluster(SIX), "b1 b2", BrokerFailure::FollowersCutOff);
-    assert!(view.leaders.iter().all(|group| group.with_tanist == Some(BrokerId(3))), "{:?}", view.leaders);
+    assert!(
+        view.leaders
+            .iter()
+            .all(|group| group.with_tanist == Some(BrokerId(3))),
+        "{:?}",
+        view.leaders
+    );
 }
 
 #[test]
 fn times_are_those_of_the_slowest_partition_and_client() {
     let isolating = |text: &str| {
         let mut cluster = cluster(text);
-        let limits = IsolationLimits { after: Duration::from_secs(10), dispensable: [BrokerId(1)].into() };
+        let limits = IsolationLimits {
+            after: Duration::from_secs(10),
+            dispensable: [BrokerId(1)].into(),
+        };
         cluster.snapshot.constraints.isolation = Some(limits);
         cluster
     };
-    let isolates = |text: &str, failed| view(&isolating(text), failed, BrokerFailure::Hang).isolates_after.is_some();
-    assert!(!isolates(SIX, "b2") && !isolates(SIX, "rack:a") && !isolates(&format!("{SIX}paused"), "b1"));
+    let isolates = |text: &str, failed| {
+        view(&isolating(text), failed, BrokerFailure::Hang)
+            .isolates_after
+            .is_some()
+    };
+    assert!(
+        !isolates(SIX, "b2")
+            && !isolates(SIX, "rack:a")
+            && !isolates(&format!("{SIX}paused"), "b1")
+    );
     let mut active = cluster(SIX);
-    (active.controllers, active.snapshot.controller) = ([1, 2, 3].map(ControllerId).into(), Some(ControllerId(1)));
+    (active.controllers, active.snapshot.controller) =
+        ([1, 2, 3].map(ControllerId).into(), Some(ControllerId(1)));
     let cases = [
         (isolating(SIX), BrokerFailure::Hang),
-        (cluster(&format!("{SIX}p12 led b1 of 1,2,3,4 isr 1,2,3")), BrokerFailure::Crash),
-        (cluster(&SIX.replace("min 2", "min 1")), BrokerFailure::FollowersCutOff),
+        (
+            cluster(&format!("{SIX}p12 led b1 of 1,2,3,4 isr 1,2,3")),
+            BrokerFailure::Crash,
+        ),
+        (
+            cluster(&SIX.replace("min 2", "min 1")),
+            BrokerFailure::FollowersCutOff,
+        ),
         (active, BrokerFailure::Crash),
     ];
     expect![[r#"
@@ -247,13 +329,18 @@ fn times_are_those_of_the_slowest_partition_and_client() {
 #[test]
 fn state_of_the_cluster_counts() {
     let mut after_crash = cluster(&crashed(""));
-    after_crash.failures.troubles.insert(BrokerId(1), BrokerTrouble::Down);
+    after_crash
+        .failures
+        .troubles
+        .insert(BrokerId(1), BrokerTrouble::Down);
     let mut unknown = cluster(PLAIN);
     unknown.snapshot.missing.insert(MissingData::MinIsr);
     assert!(!view(&unknown, "b1", BrokerFailure::Crash).is_safe());
     let mut combined = cluster(SIX);
     combined.controllers = [1, 2, 4].map(ControllerId).into();
-    let thin = cluster(&format!("{PLAIN}p6 led b2 of 2 isr 2\np7 led b1 of 1,2,3 isr 1,2"));
+    let thin = cluster(&format!(
+        "{PLAIN}p6 led b2 of 2 isr 2\np7 led b1 of 1,2,3 isr 1,2"
+    ));
     let cases = [
         (&after_crash, "b1"),
         (&after_crash, "b2"),
@@ -293,7 +380,9 @@ fn state_of_the_cluster_counts() {
 
 #[test]
 fn single_failures_are_listed_with_the_worst_first() {
-    let cluster = cluster(&format!("{SIX}p12 led b3 of 3,6,1 isr 3,6,1\np13 led b5 of 5 isr 5"));
+    let cluster = cluster(&format!(
+        "{SIX}p12 led b3 of 3,6,1 isr 3,6,1\np13 led b5 of 5 isr 5"
+    ));
     shows(
         &ask(&cluster, "", BrokerFailure::Crash),
         &expect![[r#"
@@ -322,9 +411,18 @@ fn file_gives_the_same_cluster_or_says_why_not() {
     let text = cluster.to_text().unwrap();
     let read = |text: &str| ClusterSnapshot::from_file_content(text.as_bytes());
     assert_eq!(read(&text), Ok(cluster));
-    assert_eq!(read(&text[..text.len() / 2]), Err(SnapshotFileError::Damaged));
-    assert_eq!(read(&text.replace("\"min_isr\":2", "\"min_isr\":1")), Err(SnapshotFileError::Damaged));
-    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(98)));
+    assert_eq!(
+        read(&text[..text.len() / 2]),
+        Err(SnapshotFileError::Damaged)
+    );
+    assert_eq!(
+        read(&text.replace("\"min_isr\":2", "\"min_isr\":1")),
+        Err(SnapshotFileError::Damaged)
+    );
+    assert_eq!(
+        read(&text.replacen("\"version\":", "\"version\":9", 1)),
+        Err(SnapshotFileError::OtherVersion(98))
+    );
     for other in ["", "{}", "\u{0}\n\n"] {
         assert_eq!(read(other), Err(SnapshotFileError::OtherFormat));
     }
@@ -335,14 +433,32 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
     let mut named = cluster(&SIX.replace("rack ", "rack secret-"));
     let topology = std::sync::Arc::make_mut(&mut named.snapshot.topology);
     topology.cluster.0 = "secret".to_owned();
-    topology.topics.values_mut().for_each(|topic| topic.name = "secret".to_owned());
-    for seen in named.snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+    topology
+        .topics
+        .values_mut()
+        .for_each(|topic| topic.name = "secret".to_owned());
+    for seen in named
+        .snapshot
+        .reports
+        .values_mut()
+        .flat_map(|received| received.report.brokers.values_mut())
+    {
         seen.listener.0 = "secret".into();
     }
-    named.policy.change.owners.insert("secret*".to_owned(), tanist_model::change::TopicOwner::Strimzi);
-    named.policy.llm.rules.push("Keep secret for a week.".parse().unwrap());
+    named.policy.change.owners.insert(
+        "secret*".to_owned(),
+        tanist_model::change::TopicOwner::Strimzi,
+    );
+    named
+        .policy
+        .llm
+        .rules
+        .push("Keep secret for a week.".parse().unwrap());
     let anonymous = named.clone().anonymous();
     assert!(!anonymous.to_text().unwrap().contains("secret"));
     let leaders = |cluster, rack| view(cluster, rack, BrokerFailure::Crash).leaders;
-    assert_eq!(leaders(&anonymous, "rack:r1"), leaders(&named, "rack:secret-a"));
+    assert_eq!(
+        leaders(&anonymous, "rack:r1"),
+        leaders(&named, "rack:secret-a")
+    );
 }

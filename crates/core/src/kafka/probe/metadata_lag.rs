@@ -1,5 +1,5 @@
-//! Reads the position of every broker in the metadata log. The active controller knows it, and a broker forwards the
-//! question.
+//! Reads the position of every broker in the metadata log. The active controller knows it, and a
+//! broker forwards the question.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 
-/// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node believes that it cannot
-/// reach the controller, and sends no failover.
+/// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node
+/// believes that it cannot reach the controller, and sends no failover.
 const READING_GAP_MAX: Duration = Duration::from_millis(700);
 
 impl<N: Network> Client<N> {
@@ -40,26 +40,38 @@ impl<N: Network> Client<N> {
     pub(super) async fn probe_forwarding(&self, broker: BrokerId) {
         let sent_at = self.network.now();
         self.known.count_request(broker, sent_at);
-        if let Ok(Reply::Quorum(_)) = self.probe(broker, Purpose::MetadataLag, Request::Quorum).await {
-            self.network.report(Fact::Forwarded { broker, sent_at }).await;
+        if let Ok(Reply::Quorum(_)) = self
+            .probe(broker, Purpose::MetadataLag, Request::Quorum)
+            .await
+        {
+            self.network
+                .report(Fact::Forwarded { broker, sent_at })
+                .await;
         }
     }
 
     /// Asks the first of these brokers. If it is slow, also asks the next one.
     pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
-        let (mut remaining, mut replies, mut error) =
-            (brokers.into_iter(), FuturesUnordered::new(), ProbeError::NoAnswer);
+        let (mut remaining, mut replies, mut error) = (
+            brokers.into_iter(),
+            FuturesUnordered::new(),
+            ProbeError::NoAnswer,
+        );
         loop {
             if let Some(broker) = remaining.next() {
                 self.known.count_request(broker, self.network.now());
                 replies.push(self.probe(broker, Purpose::MetadataLag, Request::Quorum));
             }
             let is_last = remaining.len() == 0;
-            let reply =
-                if is_last { Some(replies.next().await) } else { self.within(HEDGE_AFTER, replies.next()).await };
+            let reply = if is_last {
+                Some(replies.next().await)
+            } else {
+                self.within(HEDGE_AFTER, replies.next()).await
+            };
             match reply {
                 Some(Some(Ok(Reply::Quorum(mut reading)))) => {
-                    // A combined node is a voter and a broker. A standby controller can be an observer without being a broker.
+                    // A combined node is a voter and a broker. A standby controller can be an
+                    // observer without being a broker.
                     let brokers = self.known.brokers();
                     reading.log_ends.retain(|id, _| brokers.contains(id));
                     return self.network.report(Fact::Quorum(reading)).await;

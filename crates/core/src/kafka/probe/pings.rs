@@ -1,7 +1,7 @@
 //! Pings one broker over its own connection and reports the results.
 //!
-//! This connection carries no other requests, because Kafka serves one request per connection at a time. A slow answer
-//! to another request could otherwise look like an outage.
+//! This connection carries no other requests, because Kafka serves one request per connection at a
+//! time. A slow answer to another request could otherwise look like an outage.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use tanist_model::ids::BrokerId;
 use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind};
 use tanist_model::time::Timestamp;
 
-/// Into how many groups the checks for new connections are spread. Many at once would keep this node busy.
+/// Into how many groups the checks for new connections are spread. Many at once would keep this
+/// node busy.
 const NEW_CONNECTION_GROUPS: u32 = 8;
 
 /// An open connection, and the first answer on it.
@@ -40,8 +41,14 @@ enum AfterPing<C> {
 impl<N: Network> Client<N> {
     /// Pings a broker regularly.
     pub(super) async fn watch_pings(self: Arc<Self>, broker: BrokerId) {
-        let Some(ping_wanted) = self.known.ping_wanted(broker) else { return };
-        let pinger = Pinger { client: &*self, broker, ping_wanted };
+        let Some(ping_wanted) = self.known.ping_wanted(broker) else {
+            return;
+        };
+        let pinger = Pinger {
+            client: &*self,
+            broker,
+            ping_wanted,
+        };
         loop {
             let mut connection = pinger.connect().await;
             while let Some(replacement) = pinger.ping_until_closed(connection).await {
@@ -50,26 +57,35 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Checks regularly whether a broker accepts new connections. Open ones can work long after clients can no longer
-    /// connect, for example when the broker's certificate has expired.
+    /// Checks regularly whether a broker accepts new connections. Open ones can work long after
+    /// clients can no longer connect, for example when the broker's certificate has expired.
     pub(super) async fn watch_new_connections(self: Arc<Self>, broker: BrokerId) {
         let group = 1 + broker.0.unsigned_abs() % NEW_CONNECTION_GROUPS;
-        self.network.sleep(self.intervals.new_connection * group / NEW_CONNECTION_GROUPS).await;
+        self.network
+            .sleep(self.intervals.new_connection * group / NEW_CONNECTION_GROUPS)
+            .await;
         let mut last_error = None;
         loop {
             self.wait_for_takeover().await;
             // If pings get no answer, their task tries new connections all the time.
             if self.known.answers(broker) {
                 // Clients wait for a slow broker, too.
-                let opened =
-                    self.network.connect(Peer::Broker(broker), Purpose::NewConnection, self.intervals.ping_timeout);
+                let opened = self.network.connect(
+                    Peer::Broker(broker),
+                    Purpose::NewConnection,
+                    self.intervals.ping_timeout,
+                );
                 let error = opened.await.err().map(|error| error.cause.into());
                 if error.is_some() || last_error.is_some() {
-                    self.network.report(Fact::NewConnection { broker, error }).await;
+                    self.network
+                        .report(Fact::NewConnection { broker, error })
+                        .await;
                 }
                 last_error = error;
             }
-            self.network.sleep(self.intervals.next_new_connection(last_error)).await;
+            self.network
+                .sleep(self.intervals.next_new_connection(last_error))
+                .await;
         }
     }
 }
@@ -77,9 +93,9 @@ impl<N: Network> Client<N> {
 impl<N: Network> Pinger<'_, N> {
     /// Tries to connect until the broker has accepted a connection and answered on it.
     ///
-    /// The first attempts follow each other quickly, because a killed broker counts as unreachable only after two
-    /// refusals. After these, or after [`QUICK_CONNECTS_MAX`] attempts, the ping interval applies. So a broker that is
-    /// down for long gets no flood of connections.
+    /// The first attempts follow each other quickly, because a killed broker counts as unreachable
+    /// only after two refusals. After these, or after [`QUICK_CONNECTS_MAX`] attempts, the ping
+    /// interval applies. So a broker that is down for long gets no flood of connections.
     async fn connect(&self) -> Greeted<N> {
         let intervals = self.client.intervals;
         let (mut attempts, mut refused, mut capped) = (0_u32, 0_u32, 0_u32);
@@ -94,32 +110,53 @@ impl<N: Network> Pinger<'_, N> {
             };
             attempts = attempts.saturating_add(1);
             let is_capped = error == Cause::Other(ProbeError::ConnectionLimit);
-            capped = if is_capped { capped.saturating_add(1) } else { 0 };
+            capped = if is_capped {
+                capped.saturating_add(1)
+            } else {
+                0
+            };
             refused = refused.saturating_add(u32::from(error == Cause::ConnectionRefused));
-            // A broker at its connection limit accepts a connection and closes it. A process that is being killed does
-            // the same once or twice. Reporting that at once would make a dying broker unknown, so only several such
-            // closes in a row are reported.
+            // A broker at its connection limit accepts a connection and closes it. A process that
+            // is being killed does the same once or twice. Reporting that at once would make a
+            // dying broker unknown, so only several such closes in a row are reported.
             if capped == 0 || CONNECTION_LIMIT_CLOSES_MIN <= capped {
                 self.report_failed(error, began).await;
             }
             let retry_soon = refused < 2 && attempts < QUICK_CONNECTS_MAX;
-            let interval = if retry_soon { intervals.reconnect } else { intervals.ping };
+            let interval = if retry_soon {
+                intervals.reconnect
+            } else {
+                intervals.ping
+            };
             self.wait_for_next_ping(began, interval).await;
         }
     }
 
     /// Waits until this interval has passed, or a ping is wanted at once.
     async fn wait_for_next_ping(&self, began: Timestamp, interval: Duration) {
-        // The last attempt was the answer to all earlier wishes. Otherwise, a connection that is refused for some
-        // milliseconds would be refused twice, which counts as a failure.
+        // The last attempt was the answer to all earlier wishes. Otherwise, a connection that is
+        // refused for some milliseconds would be refused twice, which counts as a failure.
         self.ping_wanted.forget();
-        select(pin!(self.client.wait_for_next(began, interval)), pin!(self.ping_wanted.notified())).await;
+        select(
+            pin!(self.client.wait_for_next(began, interval)),
+            pin!(self.ping_wanted.notified()),
+        )
+        .await;
     }
 
     async fn open(&self) -> Result<Greeted<N>, Cause> {
-        let Client { known, network, intervals, .. } = self.client;
+        let Client {
+            known,
+            network,
+            intervals,
+            ..
+        } = self.client;
         known.count_request(self.broker, network.now());
-        let opened = network.connect(Peer::Broker(self.broker), Purpose::Pings, intervals.connect_timeout);
+        let opened = network.connect(
+            Peer::Broker(self.broker),
+            Purpose::Pings,
+            intervals.connect_timeout,
+        );
         opened.await.map_err(|error| error.cause)
     }
 
@@ -129,7 +166,8 @@ impl<N: Network> Pinger<'_, N> {
         (self.client.network.now(), self.open().await)
     }
 
-    /// Pings the broker until the connection closes. Returns its replacement, if there already is one.
+    /// Pings the broker until the connection closes. Returns its replacement, if there already is
+    /// one.
     async fn ping_until_closed(&self, (connection, greeting): Greeted<N>) -> Option<Greeted<N>> {
         let interval = self.client.intervals.ping;
         let mut sent_at = greeting.sent_at;
@@ -152,20 +190,27 @@ impl<N: Network> Pinger<'_, N> {
 
     /// Sends one ping. While the answer is late, also tries second connections.
     ///
-    /// One connection can hang while the broker is healthy, for example if a firewall has forgotten it. Waiting only
-    /// for this ping would then make the node vote against a healthy broker. An answer on a second connection ends the
-    /// silence. A frozen broker answers on neither, so its timeout still runs out.
+    /// One connection can hang while the broker is healthy, for example if a firewall has forgotten
+    /// it. Waiting only for this ping would then make the node vote against a healthy broker. An
+    /// answer on a second connection ends the silence. A frozen broker answers on neither, so its
+    /// timeout still runs out.
     async fn ping(&self, connection: &N::Connection) -> AfterPing<Greeted<N>> {
         let intervals = self.client.intervals;
         let sent_at = self.client.network.now();
         self.client.known.count_request(self.broker, sent_at);
-        let mut ping = pin!(self.client.network.call(connection, Request::Ping, intervals.ping_timeout));
+        let mut ping = pin!(self.client.network.call(
+            connection,
+            Request::Ping,
+            intervals.ping_timeout
+        ));
         let mut delay = intervals.late_after;
         loop {
             let second_connection = pin!(self.open_after(delay));
             match select(ping.as_mut(), second_connection).await {
                 Either::Left((answer, _)) => {
-                    return self.handle_answer(answer.map_err(|error| error.cause), sent_at).await;
+                    return self
+                        .handle_answer(answer.map_err(|error| error.cause), sent_at)
+                        .await;
                 }
                 Either::Right(((_, Ok(replacement)), _)) => {
                     self.report_opened(replacement.1).await;
@@ -179,18 +224,35 @@ impl<N: Network> Pinger<'_, N> {
         }
     }
 
-    async fn handle_answer(&self, answer: Result<Reply, Cause>, sent_at: Timestamp) -> AfterPing<Greeted<N>> {
+    async fn handle_answer(
+        &self,
+        answer: Result<Reply, Cause>,
+        sent_at: Timestamp,
+    ) -> AfterPing<Greeted<N>> {
         match answer {
-            Ok(Reply::Pong(Pong { throttled_for: None, sent_at, round_trip, .. })) => {
+            Ok(Reply::Pong(Pong {
+                throttled_for: None,
+                sent_at,
+                round_trip,
+                ..
+            })) => {
                 self.report_answered(sent_at, round_trip).await;
                 AfterPing::Keep
             }
             // Do not report it as answered too, or the broker would briefly count as reachable.
-            Ok(Reply::Pong(Pong { throttled_for: Some(throttle_time), .. })) => {
+            Ok(Reply::Pong(Pong {
+                throttled_for: Some(throttle_time),
+                ..
+            })) => {
                 self.client.known.note_answer(self.broker);
-                self.client.report_error(Some(self.broker), ProbeKind::Ping, ProbeError::Throttled).await;
+                self.client
+                    .report_error(Some(self.broker), ProbeKind::Ping, ProbeError::Throttled)
+                    .await;
                 // The broker does not read from this connection until its throttle time is over.
-                self.client.network.sleep(throttle_time.min(self.client.intervals.ping_timeout)).await;
+                self.client
+                    .network
+                    .sleep(throttle_time.min(self.client.intervals.ping_timeout))
+                    .await;
                 AfterPing::Keep
             }
             Ok(_) => AfterPing::Reconnect,
@@ -208,20 +270,30 @@ impl<N: Network> Pinger<'_, N> {
     async fn report_opened(&self, greeting: Pong) {
         let (broker, release) = (self.broker, greeting.release);
         self.client.known.learn_release(broker, release);
-        self.client.network.report(Fact::Release { broker, release }).await;
+        self.client
+            .network
+            .report(Fact::Release { broker, release })
+            .await;
         self.report_event(ConnectionEvent::Opened).await;
-        self.report_answered(greeting.sent_at, greeting.round_trip).await;
+        self.report_answered(greeting.sent_at, greeting.round_trip)
+            .await;
     }
 
     async fn report_answered(&self, sent_at: Timestamp, rtt: Duration) {
         self.client.known.note_answer(self.broker);
-        self.report_ping(sent_at, PingOutcome::Answered { rtt }).await;
+        self.report_ping(sent_at, PingOutcome::Answered { rtt })
+            .await;
     }
 
     async fn report_closed(&self, error: Cause) {
-        self.client.known.note_silence(self.broker, self.client.network.now(), &self.client.intervals);
+        self.client.known.note_silence(
+            self.broker,
+            self.client.network.now(),
+            &self.client.intervals,
+        );
         match error {
-            // This node closed the connection itself, for example because it could not log in again.
+            // This node closed the connection itself, for example because it could not log in
+            // again.
             Cause::Other(error) => self.report_unavailable(error).await,
             _ => self.report_event(ConnectionEvent::Closed).await,
         }
@@ -229,30 +301,56 @@ impl<N: Network> Pinger<'_, N> {
 
     /// Reports what a failed connection attempt or ping says about the broker.
     ///
-    /// Only refusals and timeouts count against the broker. Any other error, such as a failed login, may be a problem
-    /// of Tanist that all three nodes share. Counting it could start a failover of a healthy broker, so it makes the
-    /// broker unknown instead (invariant 5).
+    /// Only refusals and timeouts count against the broker. Any other error, such as a failed
+    /// login, may be a problem of Tanist that all three nodes share. Counting it could start a
+    /// failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
     async fn report_failed(&self, error: Cause, began: Timestamp) {
-        self.client.known.note_silence(self.broker, self.client.network.now(), &self.client.intervals);
+        self.client.known.note_silence(
+            self.broker,
+            self.client.network.now(),
+            &self.client.intervals,
+        );
         match error {
             Cause::ConnectionRefused => self.report_event(ConnectionEvent::Refused).await,
             Cause::ConnectTimedOut => self.report_event(ConnectionEvent::TimedOut).await,
-            Cause::NoAnswer(after) => self.report_ping(began, PingOutcome::TimedOut { after }).await,
-            Cause::Closed | Cause::Kafka(_) | Cause::Other(_) => self.report_unavailable(error.into()).await,
+            Cause::NoAnswer(after) => {
+                self.report_ping(began, PingOutcome::TimedOut { after })
+                    .await
+            }
+            Cause::Closed | Cause::Kafka(_) | Cause::Other(_) => {
+                self.report_unavailable(error.into()).await
+            }
         }
     }
 
     async fn report_unavailable(&self, error: ProbeError) {
-        self.client.report_error(Some(self.broker), ProbeKind::Connection, error).await;
+        self.client
+            .report_error(Some(self.broker), ProbeKind::Connection, error)
+            .await;
     }
 
     async fn report_ping(&self, sent_at: Timestamp, outcome: PingOutcome) {
         let listener = self.client.listener.clone();
-        self.client.network.report(Fact::Ping { broker: self.broker, listener, sent_at, outcome }).await;
+        self.client
+            .network
+            .report(Fact::Ping {
+                broker: self.broker,
+                listener,
+                sent_at,
+                outcome,
+            })
+            .await;
     }
 
     async fn report_event(&self, event: ConnectionEvent) {
         let listener = self.client.listener.clone();
-        self.client.network.report(Fact::Connection { broker: self.broker, listener, event }).await;
+        self.client
+            .network
+            .report(Fact::Connection {
+                broker: self.broker,
+                listener,
+                event,
+            })
+            .await;
     }
 }

@@ -26,12 +26,21 @@ impl<N: Network> Client<N> {
         loop {
             self.wait_for_takeover().await;
             while !self.known.may_ask(broker, self.network.now()) {
-                self.network.sleep(DEFERRED_RETRY_AFTER.max(self.known.takeover_remaining(self.network.now()))).await;
+                self.network
+                    .sleep(
+                        DEFERRED_RETRY_AFTER.max(self.known.takeover_remaining(self.network.now())),
+                    )
+                    .await;
             }
             let began = self.network.now();
             let partitions_where = |matches: &(dyn Fn(&Partition) -> bool + Sync)| {
                 let topology = self.known.topology().unwrap_or_default();
-                topology.partitions.iter().filter(|(_, partition)| matches(partition)).map(|(id, _)| *id).collect()
+                topology
+                    .partitions
+                    .iter()
+                    .filter(|(_, partition)| matches(partition))
+                    .map(|(id, _)| *id)
+                    .collect()
             };
             let hosted = partitions_where(&|partition| partition.replicas.contains(&broker));
             let led = partitions_where(&|partition| partition.leader == Some(broker));
@@ -40,34 +49,72 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads all partitions if
-    /// `partitions` is empty.
-    pub(super) fn probe_log_ends(self: &Arc<Self>, excluded: &BTreeSet<BrokerId>, partitions: &BTreeSet<PartitionId>) {
-        let mut hosted = self.known.topology().unwrap_or_default().partitions_by_broker(partitions);
+    /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads
+    /// all partitions if `partitions` is empty.
+    pub(super) fn probe_log_ends(
+        self: &Arc<Self>,
+        excluded: &BTreeSet<BrokerId>,
+        partitions: &BTreeSet<PartitionId>,
+    ) {
+        let mut hosted = self
+            .known
+            .topology()
+            .unwrap_or_default()
+            .partitions_by_broker(partitions);
         for broker in self.known.candidate_brokers(0, excluded) {
-            let Some(partitions) = hosted.remove(&broker) else { continue };
+            let Some(partitions) = hosted.remove(&broker) else {
+                continue;
+            };
             self.known.count_request(broker, self.network.now());
-            self.spawn(async move |client| client.read_offsets(broker, partitions, Vec::new()).await);
+            self.spawn(async move |client| {
+                client.read_offsets(broker, partitions, Vec::new()).await
+            });
         }
     }
 
-    /// Reads the log ends of these partitions from one broker, and the high watermarks of those that it leads.
+    /// Reads the log ends of these partitions from one broker, and the high watermarks of those
+    /// that it leads.
     pub(super) async fn probe_sample(&self, broker: BrokerId, partitions: BTreeSet<PartitionId>) {
         let topology = self.known.topology().unwrap_or_default();
-        let leads = |id: &&PartitionId| topology.partitions.get(id).is_some_and(|known| known.leader == Some(broker));
-        let (led, hosted) = (partitions.iter().filter(leads).copied().collect(), partitions.into_iter().collect());
+        let leads = |id: &&PartitionId| {
+            topology
+                .partitions
+                .get(id)
+                .is_some_and(|known| known.leader == Some(broker))
+        };
+        let (led, hosted) = (
+            partitions.iter().filter(leads).copied().collect(),
+            partitions.into_iter().collect(),
+        );
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
-        match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
+        match self
+            .probe(broker, Purpose::Offsets, Request::Offsets { hosted, led })
+            .await
+        {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Sample(reading)).await,
-            other => self.report_error(Some(broker), ProbeKind::Offsets, error_of(other)).await,
+            other => {
+                self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
+                    .await
+            }
         }
     }
 
-    async fn read_offsets(&self, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
-        match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
+    async fn read_offsets(
+        &self,
+        broker: BrokerId,
+        hosted: Vec<PartitionId>,
+        led: Vec<PartitionId>,
+    ) {
+        match self
+            .probe(broker, Purpose::Offsets, Request::Offsets { hosted, led })
+            .await
+        {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
-            other => self.report_error(Some(broker), ProbeKind::Offsets, error_of(other)).await,
+            other => {
+                self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
+                    .await
+            }
         }
     }
 
@@ -77,15 +124,28 @@ impl<N: Network> Client<N> {
         loop {
             self.wait_for_takeover().await;
             let may_ask = self.known.may_ask(broker, self.network.now());
-            let error = if may_ask { self.read_log_dirs(broker).await } else { Some(ProbeError::NotTried) };
-            // Without an answer, a change of these settings only warns that it cannot be undone exactly.
+            let error = if may_ask {
+                self.read_log_dirs(broker).await
+            } else {
+                Some(ProbeError::NotTried)
+            };
+            // Without an answer, a change of these settings only warns that it cannot be undone
+            // exactly.
             if error.is_none()
-                && let Ok(Reply::BrokerSettings(settings)) =
-                    self.probe(broker, Purpose::LogDirs, Request::BrokerSettings).await
+                && let Ok(Reply::BrokerSettings(settings)) = self
+                    .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
+                    .await
             {
-                self.network.report(Fact::BrokerSettings { broker, settings: Arc::new(settings) }).await;
+                self.network
+                    .report(Fact::BrokerSettings {
+                        broker,
+                        settings: Arc::new(settings),
+                    })
+                    .await;
             }
-            self.network.sleep(self.intervals.next_log_dirs(error)).await;
+            self.network
+                .sleep(self.intervals.next_log_dirs(error))
+                .await;
         }
     }
 
@@ -98,7 +158,8 @@ impl<N: Network> Client<N> {
             }
             other => error_of(other),
         };
-        self.report_error(Some(broker), ProbeKind::LogDirs, error).await;
+        self.report_error(Some(broker), ProbeKind::LogDirs, error)
+            .await;
         Some(error)
     }
 }

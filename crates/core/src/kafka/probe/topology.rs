@@ -1,4 +1,5 @@
-//! Reads the topology from two brokers at a time and, less often, reassignments and the settings of topics.
+//! Reads the topology from two brokers at a time and, less often, reassignments and the settings of
+//! topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,15 +19,30 @@ impl<N: Network> Client<N> {
     pub(super) async fn watch_topology(self: Arc<Self>) {
         for offset in 1.. {
             // If no broker answers, they may all have new addresses.
-            let is_lost = !self.known.brokers().into_iter().any(|broker| self.known.answers(broker));
-            let found = if is_lost { self.find_brokers().await } else { Ok(()) };
+            let is_lost = !self
+                .known
+                .brokers()
+                .into_iter()
+                .any(|broker| self.known.answers(broker));
+            let found = if is_lost {
+                self.find_brokers().await
+            } else {
+                Ok(())
+            };
             let brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
             match found {
-                Err(error) if brokers.is_empty() => self.report_error(None, ProbeKind::Metadata, error).await,
+                Err(error) if brokers.is_empty() => {
+                    self.report_error(None, ProbeKind::Metadata, error).await
+                }
                 _ => Arc::clone(&self).probe_topology(brokers).await,
             }
-            let partitions = self.known.topology().map_or(0, |topology| topology.partitions.len());
-            self.network.sleep(self.intervals.next_metadata(partitions)).await;
+            let partitions = self
+                .known
+                .topology()
+                .map_or(0, |topology| topology.partitions.len());
+            self.network
+                .sleep(self.intervals.next_metadata(partitions))
+                .await;
         }
     }
 
@@ -37,13 +53,27 @@ impl<N: Network> Client<N> {
         let read = |broker| async move {
             // Kafka needs two requests for it.
             (0..2).for_each(|_| client.known.count_request(broker, sent_at));
-            (broker, client.probe(broker, Purpose::Topology, Request::Topology).await)
+            (
+                broker,
+                client
+                    .probe(broker, Purpose::Topology, Request::Topology)
+                    .await,
+            )
         };
-        let mut replies: FuturesUnordered<_> = brokers.into_iter().take(BROKERS_PER_QUERY).map(read).collect();
-        let (mut sources, mut views, mut error) = (BTreeSet::new(), Vec::new(), ProbeError::NoAnswer);
+        let mut replies: FuturesUnordered<_> = brokers
+            .into_iter()
+            .take(BROKERS_PER_QUERY)
+            .map(read)
+            .collect();
+        let (mut sources, mut views, mut error) =
+            (BTreeSet::new(), Vec::new(), ProbeError::NoAnswer);
         loop {
             // After the first answer, wait only briefly for the second one.
-            let limit = if views.is_empty() { self.intervals.request_timeout } else { SECOND_REPLY_WITHIN };
+            let limit = if views.is_empty() {
+                self.intervals.request_timeout
+            } else {
+                SECOND_REPLY_WITHIN
+            };
             match self.within(limit, replies.next()).await.flatten() {
                 Some((broker, Ok(Reply::Metadata(view)))) => {
                     sources.insert(broker);
@@ -53,7 +83,8 @@ impl<N: Network> Client<N> {
                 None => break,
             }
         }
-        let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged)) else {
+        let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged))
+        else {
             return self.report_error(None, ProbeKind::Metadata, error).await;
         };
         self.learn_topology(&topology);
@@ -61,14 +92,21 @@ impl<N: Network> Client<N> {
         if let Some(source) = sources.first() {
             self.probe_new_topics(*source, &topology);
         }
-        self.network.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
+        self.network
+            .report(Fact::Topology(TopologyReading {
+                topology,
+                sources,
+                sent_at,
+            }))
+            .await;
     }
 
     /// Reads the settings of new topics at once. After a start, all topics are new.
     ///
-    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives way to other requests, and
-    /// pauses when a broker fails, which is just when the value is needed. This one does neither. It is repeated with each
-    /// reading of the topology until a broker has answered. A refusal is an answer too, so a missing right costs one request.
+    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
+    /// way to other requests, and pauses when a broker fails, which is just when the value is
+    /// needed. This one does neither. It is repeated with each reading of the topology until a
+    /// broker has answered. A refusal is an answer too, so a missing right costs one request.
     fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Arc<Topology>) {
         let new = self.known.take_new_topics(topology);
         if new.is_empty() {
@@ -77,22 +115,34 @@ impl<N: Network> Client<N> {
         self.known.count_request(broker, self.network.now());
         let topology = Arc::clone(topology);
         self.spawn(async move |client| {
-            let error = client.read_topic_settings(broker, new.clone(), &topology).await;
+            let error = client
+                .read_topic_settings(broker, new.clone(), &topology)
+                .await;
             if error.is_some_and(|error| !error.is_refusal()) {
                 client.known.keep_new_topics(&new);
             }
         });
     }
 
-    /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is missing.
+    /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is
+    /// missing.
     fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
         if let Some(before) = self.known.topology() {
-            self.known.add_reassigning(partitions_with_new_replicas(&before, &topology));
+            self.known
+                .add_reassigning(partitions_with_new_replicas(&before, &topology));
         }
-        let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning_in(&topology, self.network.now()));
-        let is_complete =
-            topology.topics.iter().all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
-                && topology.partitions.iter().all(|(id, partition)| partition.reassigning == reassigning.contains(id));
+        let (min_isr, reassigning) = (
+            self.known.min_isr(),
+            self.known.reassigning_in(&topology, self.network.now()),
+        );
+        let is_complete = topology
+            .topics
+            .iter()
+            .all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
+            && topology
+                .partitions
+                .iter()
+                .all(|(id, partition)| partition.reassigning == reassigning.contains(id));
         if !is_complete {
             let topology = Arc::make_mut(&mut topology);
             for (id, topic) in &mut topology.topics {
@@ -105,24 +155,34 @@ impl<N: Network> Client<N> {
         topology
     }
 
-    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon, and the
-    /// reassignments as soon as a partition has other replicas.
+    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
+    /// and the reassignments as soon as a partition has other replicas.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let (mut all_read_at, mut listed_for) = (None, Arc::<Topology>::default());
         for offset in 1.. {
             let began = self.network.now();
             if let Some(topology) = self.known.topology()
-                && let Some(broker) = self.known.candidate_brokers(offset, &BTreeSet::new()).first().copied()
+                && let Some(broker) = self
+                    .known
+                    .candidate_brokers(offset, &BTreeSet::new())
+                    .first()
+                    .copied()
                 && self.known.takeover_remaining(began).is_zero()
             {
-                let is_due = all_read_at.is_none_or(|at| self.intervals.background <= began.since(at));
-                let may_differ = !self.known.reassigning().is_empty() || has_other_replicas(&listed_for, &topology);
+                let is_due =
+                    all_read_at.is_none_or(|at| self.intervals.background <= began.since(at));
+                let may_differ = !self.known.reassigning().is_empty()
+                    || has_other_replicas(&listed_for, &topology);
                 if !(is_due || may_differ) || self.read_reassignments(broker).await {
                     listed_for = Arc::clone(&topology);
                 }
                 let min_isr = self.known.min_isr();
-                let wanted: BTreeSet<_> =
-                    topology.topics.keys().filter(|id| is_due || !min_isr.contains_key(id)).copied().collect();
+                let wanted: BTreeSet<_> = topology
+                    .topics
+                    .keys()
+                    .filter(|id| is_due || !min_isr.contains_key(id))
+                    .copied()
+                    .collect();
                 if !wanted.is_empty() && self.known.may_ask(broker, self.network.now()) {
                     self.read_topic_settings(broker, wanted, &topology).await;
                 }
@@ -134,10 +194,13 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Asks the first of these brokers for the reassignments in progress, until one of them has answered.
+    /// Asks the first of these brokers for the reassignments in progress, until one of them has
+    /// answered.
     pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
         let brokers = brokers.into_iter().take(BROKERS_PER_QUERY);
-        let mut answers: FuturesUnordered<_> = brokers.map(|broker| self.read_reassignments(broker)).collect();
+        let mut answers: FuturesUnordered<_> = brokers
+            .map(|broker| self.read_reassignments(broker))
+            .collect();
         while answers.next().await.is_some_and(|answered| !answered) {}
     }
 
@@ -145,14 +208,23 @@ impl<N: Network> Client<N> {
     async fn read_reassignments(&self, broker: BrokerId) -> bool {
         let sent_at = self.network.now();
         self.known.count_request(broker, sent_at);
-        match self.probe(broker, Purpose::Background, Request::ListReassignments).await {
+        match self
+            .probe(broker, Purpose::Background, Request::ListReassignments)
+            .await
+        {
             Ok(Reply::Reassignments(partitions)) => {
                 self.known.learn_reassigning(&partitions, sent_at);
-                self.network.report(Fact::Reassignments { sent_at, partitions }).await;
+                self.network
+                    .report(Fact::Reassignments {
+                        sent_at,
+                        partitions,
+                    })
+                    .await;
                 true
             }
             other => {
-                self.report_error(Some(broker), ProbeKind::Reassignments, error_of(other)).await;
+                self.report_error(Some(broker), ProbeKind::Reassignments, error_of(other))
+                    .await;
                 false
             }
         }
@@ -166,14 +238,21 @@ impl<N: Network> Client<N> {
         topology: &Topology,
     ) -> Option<ProbeError> {
         // Without an answer, another broker is asked for the missing values in a later round.
-        let reply = self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await;
-        let Ok(Reply::TopicSettings(settings)) = reply else { return Some(error_of(reply)) };
+        let reply = self
+            .probe(broker, Purpose::Background, Request::TopicSettings(topics))
+            .await;
+        let Ok(Reply::TopicSettings(settings)) = reply else {
+            return Some(error_of(reply));
+        };
         let mut min_isr = (*self.known.min_isr()).clone();
         min_isr.retain(|id, _| topology.topics.contains_key(id));
         min_isr.extend(settings.min_isr);
         self.known.learn_min_isr(min_isr);
         self.network
-            .report(Fact::TopicSettings { effective: Arc::new(settings.effective), own: Arc::new(settings.own) })
+            .report(Fact::TopicSettings {
+                effective: Arc::new(settings.effective),
+                own: Arc::new(settings.own),
+            })
             .await;
         None
     }
@@ -186,12 +265,25 @@ fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
         || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
 }
 
-/// Returns the partitions with a new replica that is not in sync yet. They count as being reassigned until Kafka has listed its
-/// reassignments again. Otherwise, a failover in between would take old and new replicas for the regular ones.
+/// Returns the partitions with a new replica that is not in sync yet. They count as being
+/// reassigned until Kafka has listed its reassignments again. Otherwise, a failover in between
+/// would take old and new replicas for the regular ones.
 fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<PartitionId> {
     let has_new_replica = |(id, partition): &(&PartitionId, &Partition)| {
-        let mut behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
-        behind.any(|broker| before.partitions.get(id).is_some_and(|old| !old.replicas.contains(broker)))
+        let mut behind = partition
+            .replicas
+            .iter()
+            .filter(|broker| !partition.isr.contains(broker));
+        behind.any(|broker| {
+            before
+                .partitions
+                .get(id)
+                .is_some_and(|old| !old.replicas.contains(broker))
+        })
     };
-    now.partitions.iter().filter(has_new_replica).map(|(id, _)| *id).collect()
+    now.partitions
+        .iter()
+        .filter(has_new_replica)
+        .map(|(id, _)| *id)
+        .collect()
 }

@@ -10,7 +10,8 @@ use tanist_model::time::Timestamp;
 /// For how long a rebalance is remembered.
 const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
 
-/// A group keeps rebalancing if this many recent readings have shown it. One restart of a member can appear in three.
+/// A group keeps rebalancing if this many recent readings have shown it. One restart of a member
+/// can appear in three.
 const REBALANCES_MIN: usize = 4;
 
 /// After the first end, two whole runs without a commit are hardly a deployment.
@@ -26,7 +27,8 @@ pub(super) struct Membership {
     pub(super) members: Option<Vec<Member>>,
     /// Has no entry for a topic until Tanist has seen a complete assignment.
     readers: BTreeMap<TopicId, Readers>,
-    /// The members of the last complete assignment by their IDs, with all topics that each has ever had.
+    /// The members of the last complete assignment by their IDs, with all topics that each has ever
+    /// had.
     topics_of_members: BTreeMap<String, BTreeSet<TopicId>>,
     /// The recent readings that showed a rebalance or other members, oldest first.
     rebalances: Vec<Timestamp>,
@@ -36,8 +38,8 @@ pub(super) struct Membership {
     turned_at: Timestamp,
 }
 
-/// Who reads a topic. Kafka keeps the offsets of a topic that a group has left, so only the members show the difference
-/// between that and a consumer that has died.
+/// Who reads a topic. Kafka keeps the offsets of a topic that a group has left, so only the members
+/// show the difference between that and a consumer that has died.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readers {
     Members,
@@ -45,7 +47,8 @@ pub(super) enum Readers {
     Unsubscribed,
     /// Its members have gone while others go on, and they never read one of the others' topics.
     LostAt(Timestamp),
-    /// Tanist has never seen its members, or new ones have taken their place, as after a deployment.
+    /// Tanist has never seen its members, or new ones have taken their place, as after a
+    /// deployment.
     MayHaveLeftAt(Timestamp),
 }
 
@@ -60,41 +63,75 @@ impl Membership {
     ) {
         self.readers.retain(|topic, _| topics.contains(topic));
         // During a rebalance, the assignments are incomplete.
-        if let Some(found) = found.as_deref().filter(|all| all.iter().any(|(_, own)| !own.is_empty()))
+        if let Some(found) = found
+            .as_deref()
+            .filter(|all| all.iter().any(|(_, own)| !own.is_empty()))
             && state == GroupState::Stable
         {
             self.note_readers(found, topics, now);
         }
-        let members = found.map(|all| all.into_iter().map(|(member, _)| member).collect::<Vec<_>>());
-        let ids = |members: &[Member]| members.iter().map(|member| member.id.clone()).collect::<BTreeSet<_>>();
-        let (old, new) = self.members.as_deref().map(ids).zip(members.as_deref().map(ids)).unwrap_or_default();
+        let members = found.map(|all| {
+            all.into_iter()
+                .map(|(member, _)| member)
+                .collect::<Vec<_>>()
+        });
+        let ids = |members: &[Member]| {
+            members
+                .iter()
+                .map(|member| member.id.clone())
+                .collect::<BTreeSet<_>>()
+        };
+        let (old, new) = self
+            .members
+            .as_deref()
+            .map(ids)
+            .zip(members.as_deref().map(ids))
+            .unwrap_or_default();
         if old != new || state == GroupState::Rebalancing {
             self.rebalances.push(now);
         }
-        self.rebalances.retain(|at| now.since(*at) < REBALANCES_KEPT_FOR);
+        self.rebalances
+            .retain(|at| now.since(*at) < REBALANCES_KEPT_FOR);
         if (state == GroupState::Empty) != (self.state == GroupState::Empty) {
             self.turned_at = now;
-            self.ends.extend((state == GroupState::Empty).then_some(now));
-            self.ends.drain(..self.ends.len().saturating_sub(CRASH_LOOP_ENDS));
+            self.ends
+                .extend((state == GroupState::Empty).then_some(now));
+            self.ends
+                .drain(..self.ends.len().saturating_sub(CRASH_LOOP_ENDS));
         }
         (self.state, self.members) = (state, members);
     }
 
-    fn note_readers(&mut self, members: &[(Member, Vec<PartitionId>)], topics: &BTreeSet<TopicId>, now: Timestamp) {
-        let read: BTreeSet<TopicId> = members.iter().flat_map(|(_, own)| own).map(|id| id.topic).collect();
+    fn note_readers(
+        &mut self,
+        members: &[(Member, Vec<PartitionId>)],
+        topics: &BTreeSet<TopicId>,
+        now: Timestamp,
+    ) {
+        let read: BTreeSet<TopicId> = members
+            .iter()
+            .flat_map(|(_, own)| own)
+            .map(|id| id.topic)
+            .collect();
         let before = std::mem::take(&mut self.topics_of_members);
         for (member, own) in members {
             let earlier = before.get(&member.id).into_iter().flatten().copied();
-            self.topics_of_members.insert(member.id.clone(), earlier.chain(own.iter().map(|id| id.topic)).collect());
+            self.topics_of_members.insert(
+                member.id.clone(),
+                earlier.chain(own.iter().map(|id| id.topic)).collect(),
+            );
         }
         let stays = |id: &String| self.topics_of_members.contains_key(id);
         let readers = |topic: &TopicId| {
             let former = || before.iter().filter(|(_, own)| own.contains(topic));
             match self.readers.get(topic) {
                 _ if read.contains(topic) => Readers::Members,
-                Some(Readers::Members) if former().any(|(id, _)| stays(id)) => Readers::Unsubscribed,
+                Some(Readers::Members) if former().any(|(id, _)| stays(id)) => {
+                    Readers::Unsubscribed
+                }
                 Some(Readers::Members)
-                    if before.keys().any(stays) && former().all(|(_, own)| own.is_disjoint(&read)) =>
+                    if before.keys().any(stays)
+                        && former().all(|(_, own)| own.is_disjoint(&read)) =>
                 {
                     Readers::LostAt(now)
                 }
@@ -102,7 +139,10 @@ impl Membership {
                 Some(unchanged) => *unchanged,
             }
         };
-        self.readers = topics.iter().map(|topic| (*topic, readers(topic))).collect();
+        self.readers = topics
+            .iter()
+            .map(|topic| (*topic, readers(topic)))
+            .collect();
     }
 
     pub(super) fn readers(&self, topic: TopicId) -> Option<Readers> {
@@ -115,22 +155,30 @@ impl Membership {
     }
 
     pub(super) fn has_rebalanced_within(&self, time: Duration, now: Timestamp) -> bool {
-        self.rebalances.last().is_some_and(|at| now.since(*at) < time)
+        self.rebalances
+            .last()
+            .is_some_and(|at| now.since(*at) < time)
     }
 
     /// If all members have gone in between, this may be the beginning of a crash loop instead.
     pub(super) fn keeps_rebalancing(&self) -> bool {
-        REBALANCES_MIN <= self.rebalances.len() && self.emptied_at() < self.rebalances.first().copied()
+        REBALANCES_MIN <= self.rebalances.len()
+            && self.emptied_at() < self.rebalances.first().copied()
     }
 
-    /// Returns whether consumers keep starting and ending without a commit, while a record waits that was written at this time.
+    /// Returns whether consumers keep starting and ending without a commit, while a record waits
+    /// that was written at this time.
     pub(super) fn is_in_crash_loop(
         &self,
         last_commit: Option<Timestamp>,
         written_at: Timestamp,
         now: Timestamp,
     ) -> bool {
-        let [first, second, _] = *self.ends.as_slice() else { return false };
-        last_commit <= Some(first) && written_at <= second && now.since(self.turned_at) < CRASH_LOOP_PAUSE_MAX
+        let [first, second, _] = *self.ends.as_slice() else {
+            return false;
+        };
+        last_commit <= Some(first)
+            && written_at <= second
+            && now.since(self.turned_at) < CRASH_LOOP_PAUSE_MAX
     }
 }

@@ -53,7 +53,8 @@ pub(super) struct Position {
     /// What the producers wrote when the group last kept up.
     pub(super) kept_up_with_per_min: Option<u64>,
     first_seen_at: Timestamp,
-    /// The oldest unread offset and when it was written. It is kept, because the history of a log gets coarser with time.
+    /// The oldest unread offset and when it was written. It is kept, because the history of a log
+    /// gets coarser with time.
     written_at: Option<(Offset, Timestamp)>,
     /// How long records have waited for each of the last two commits.
     waits: [Option<Duration>; 2],
@@ -83,18 +84,32 @@ impl Tolerance {
             [Some(last), Some(before)] => Some(last.min(before)),
             [only, _] => only.filter(|wait| *wait <= COMMIT_INTERVAL_MAX),
         };
-        Self { usual_wait: positions.filter(|position| position.is_subscribed).filter_map(usual).max() }
+        Self {
+            usual_wait: positions
+                .filter(|position| position.is_subscribed)
+                .filter_map(usual)
+                .max(),
+        }
     }
 
     /// Assumes at first that the group commits once a minute, as Kafka Connect does.
     pub(super) fn time(self) -> Duration {
-        self.usual_wait.unwrap_or(TOLERANCE_MIN).saturating_mul(2).max(TOLERANCE_MIN)
+        self.usual_wait
+            .unwrap_or(TOLERANCE_MIN)
+            .saturating_mul(2)
+            .max(TOLERANCE_MIN)
     }
 }
 
 impl Position {
     pub(super) fn new(commit: Commit, now: Timestamp) -> Self {
-        Self { commit, is_subscribed: true, waiting_since: now, first_seen_at: now, ..Self::default() }
+        Self {
+            commit,
+            is_subscribed: true,
+            waiting_since: now,
+            first_seen_at: now,
+            ..Self::default()
+        }
     }
 
     /// Returns a time since which the commit has not changed.
@@ -103,25 +118,34 @@ impl Position {
     }
 
     pub(super) fn is_being_read(&self, tolerance: Tolerance, now: Timestamp) -> bool {
-        self.moved_at.is_some_and(|at| now.since(at) < tolerance.time())
+        self.moved_at
+            .is_some_and(|at| now.since(at) < tolerance.time())
     }
 
-    /// Returns whether the group has read everything before an open transaction, and nothing after it.
+    /// Returns whether the group has read everything before an open transaction, and nothing after
+    /// it.
     pub(super) fn waits_for_transaction(&self) -> bool {
         self.range.is_some_and(|range| {
             range.last_stable < range.end
-                && range.last_stable.0.checked_sub(self.commit.offset.0).is_some_and(|left| left < MARKERS_MAX)
+                && range
+                    .last_stable
+                    .0
+                    .checked_sub(self.commit.offset.0)
+                    .is_some_and(|left| left < MARKERS_MAX)
         })
     }
 
-    /// Returns whether records wait, and the oldest one that the group has not read still exists and is younger than this.
+    /// Returns whether records wait, and the oldest one that the group has not read still exists
+    /// and is younger than this.
     pub(super) fn has_records_younger_than(&self, age: Duration) -> bool {
-        let is_kept = self.range.is_some_and(|range| range.start <= self.commit.offset);
+        let is_kept = self
+            .range
+            .is_some_and(|range| range.start <= self.commit.offset);
         self.unread != Unread::Nothing && is_kept && self.progress.lag.time < age
     }
 
-    /// Returns the records that a new commit passes over or returns to. `start` is where the log begins now, and `is_set` says
-    /// that no consumer has sent the commit.
+    /// Returns the records that a new commit passes over or returns to. `start` is where the log
+    /// begins now, and `is_set` says that no consumer has sent the commit.
     pub(super) fn jumps_to(
         &self,
         new: Offset,
@@ -129,20 +153,46 @@ impl Position {
         is_set: bool,
     ) -> impl Iterator<Item = (JumpKind, u64)> + use<> {
         let old = self.commit.offset;
-        // The group has read some records since the last reading, so only a large gap shows that it has lost the race.
+        // The group has read some records since the last reading, so only a large gap shows that it
+        // has lost the race.
         let has_lost_race = |start: &Offset| {
             let gap = start.0.saturating_sub(old.0);
-            self.progress.is_behind && self.progress.rates.is_some_and(|rates| rates.read_per_min < gap)
+            self.progress.is_behind
+                && self
+                    .progress
+                    .rates
+                    .is_some_and(|rates| rates.read_per_min < gap)
         };
         let jumps = self.range.map(|before| {
-            let range = LogRange { start: start.filter(has_lost_race).unwrap_or(before.start), ..before };
+            let range = LogRange {
+                start: start.filter(has_lost_race).unwrap_or(before.start),
+                ..before
+            };
             [
-                (JumpKind::OverDeleted, range.deleted_after(old).saturating_sub(range.deleted_after(new))),
-                (JumpKind::Forward, if is_set { new.0.saturating_sub(old.max(range.start).0) } else { 0 }),
-                (JumpKind::Back, old.min(range.end).0.saturating_sub(new.max(range.start).0)),
+                (
+                    JumpKind::OverDeleted,
+                    range
+                        .deleted_after(old)
+                        .saturating_sub(range.deleted_after(new)),
+                ),
+                (
+                    JumpKind::Forward,
+                    if is_set {
+                        new.0.saturating_sub(old.max(range.start).0)
+                    } else {
+                        0
+                    },
+                ),
+                (
+                    JumpKind::Back,
+                    old.min(range.end).0.saturating_sub(new.max(range.start).0),
+                ),
             ]
         });
-        jumps.into_iter().flatten().filter(|(_, records)| 0 < *records)
+        jumps
+            .into_iter()
+            .flatten()
+            .filter(|(_, records)| 0 < *records)
     }
 
     /// Forgets the wait and the rates until now, because the group could not read or commit.
@@ -178,7 +228,11 @@ impl Position {
         self.unread = self.evidence.unread(committed, range, transactions);
         let has_read_all = self.unread == Unread::Nothing;
         if has_read_all {
-            (self.waiting_since, self.progress.lag, self.progress.is_lower_bound) = (now, Lag::default(), false);
+            (
+                self.waiting_since,
+                self.progress.lag,
+                self.progress.is_lower_bound,
+            ) = (now, Lag::default(), false);
         } else {
             let oldest = self.evidence.oldest_unread(committed, range, transactions);
             let known = self.written_at.filter(|(offset, _)| *offset == oldest);
@@ -187,13 +241,26 @@ impl Position {
                 self.waiting_since = now;
             }
             self.written_at = known.or_else(|| Some((oldest, log.time_of(oldest)?)));
-            let time = self.written_at.map_or_else(|| log.lag(oldest, now).time, |(_, at)| now.since(at));
-            self.progress.lag = Lag { time, records: range.offsets_after(committed) };
+            let time = self
+                .written_at
+                .map_or_else(|| log.lag(oldest, now).time, |(_, at)| now.since(at));
+            self.progress.lag = Lag {
+                time,
+                records: range.offsets_after(committed),
+            };
             self.progress.is_lower_bound = self.written_at.is_none();
         }
         // Between two commits, the group would seem slower than it is.
-        if has_moved || has_read_all || self.samples.is_none() || tolerance.time() <= now.since(self.waiting_since) {
-            self.measure_rates(Sample { at: now, committed, end: range.end });
+        if has_moved
+            || has_read_all
+            || self.samples.is_none()
+            || tolerance.time() <= now.since(self.waiting_since)
+        {
+            self.measure_rates(Sample {
+                at: now,
+                committed,
+                end: range.end,
+            });
         }
     }
 
@@ -203,7 +270,9 @@ impl Position {
             self.reset_at = Some(now);
         }
         // The rates during a standstill say nothing about the group's speed after it.
-        if was_reset || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since()) {
+        if was_reset
+            || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since())
+        {
             (self.samples, self.progress.rates) = (None, None);
         }
         // Tanist has seen only a part of the first wait.
@@ -222,7 +291,8 @@ impl Position {
         let window = sample.at.since(first.at);
         if RATE_WINDOW <= window {
             let per_min = |from: Offset, to: Offset| {
-                u64::try_from(u128::from(to.0.saturating_sub(from.0)) * 60_000 / window.as_millis()).unwrap_or(u64::MAX)
+                u64::try_from(u128::from(to.0.saturating_sub(from.0)) * 60_000 / window.as_millis())
+                    .unwrap_or(u64::MAX)
             };
             self.progress.rates = Some(Rates {
                 read_per_min: per_min(first.committed, sample.committed),
@@ -231,21 +301,31 @@ impl Position {
         }
     }
 
-    /// Decides whether the partition is behind. With a doubt, it is neither behind nor known to keep up.
-    pub(super) fn judge(&mut self, reader: Reader, tolerance: Tolerance, cannot_commit: bool, now: Timestamp) {
+    /// Decides whether the partition is behind. With a doubt, it is neither behind nor known to
+    /// keep up.
+    pub(super) fn judge(
+        &mut self,
+        reader: Reader,
+        tolerance: Tolerance,
+        cannot_commit: bool,
+        now: Timestamp,
+    ) {
         if cannot_commit || MISSES_MIN <= self.misses {
             self.excuse_delay(now);
         }
         let is_late = tolerance.time() <= self.progress.lag.time;
         // A consumer that runs is only accused if it certainly has records to read.
         let may_have_read_all = self.unread == Unread::Offsets
-            && (self.progress.lag.records == 1 || reader == Reader::Present && !self.is_being_read(tolerance, now));
+            && (self.progress.lag.records == 1
+                || reader == Reader::Present && !self.is_being_read(tolerance, now));
         self.doubt = match self.range {
             _ if !self.is_subscribed => None,
             _ if reader == Reader::MayHaveLeft && self.unread != Unread::Nothing => {
                 Some(MissingEvidence::MayHaveLeftTopic)
             }
-            Some(range) if self.misses == 0 && range.end < self.commit.offset => Some(MissingEvidence::CommitAfterEnd),
+            Some(range) if self.misses == 0 && range.end < self.commit.offset => {
+                Some(MissingEvidence::CommitAfterEnd)
+            }
             _ if is_late && may_have_read_all => Some(MissingEvidence::MayBeTransactions),
             _ if is_late || !self.progress.is_lower_bound => None,
             _ if self.misses == 0 => Some(MissingEvidence::TooEarly),
@@ -257,10 +337,12 @@ impl Position {
         if !is_behind {
             progress.behind_since_wall_ms = None;
             let kept_up = progress.rates.filter(|rates| rates.pace() == Pace::Same);
-            self.kept_up_with_per_min = kept_up.map(|rates| rates.written_per_min).or(self.kept_up_with_per_min);
+            self.kept_up_with_per_min = kept_up
+                .map(|rates| rates.written_per_min)
+                .or(self.kept_up_with_per_min);
         } else if !progress.is_behind {
-            let is_older =
-                self.reset_at.is_none() && now.minus(progress.lag.time).plus(tolerance.time()) <= self.first_seen_at;
+            let is_older = self.reset_at.is_none()
+                && now.minus(progress.lag.time).plus(tolerance.time()) <= self.first_seen_at;
             progress.behind_since_wall_ms = (!is_older).then_some(wall_ms(now));
         }
         progress.is_behind = is_behind;

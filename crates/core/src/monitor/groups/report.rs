@@ -10,23 +10,29 @@ use super::{ABANDONED_AFTER, Group, wall_ms};
 use crate::decide::disk_growth::Retention;
 use tanist_model::ids::{Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{
-    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, LagCause, MemberView, Pace,
-    Progress, RetentionRisk, Standing,
+    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, LagCause,
+    MemberView, Pace, Progress, RetentionRisk, Standing,
 };
 use tanist_model::operator::{NotFound, OperatorResponse};
 use tanist_model::similar::similar;
 use tanist_model::time::Timestamp;
-use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped};
+use tanist_text::render::groups::{
+    GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped,
+};
 
-/// An answer lists at most this many groups, members or partitions. It then does not delay the messages between the nodes.
+/// An answer lists at most this many groups, members or partitions. It then does not delay the
+/// messages between the nodes.
 pub(in crate::monitor) const ROWS_MAX: usize = 200;
 
 /// A list of groups names at most this many topics of each.
 const TOPICS_MAX: usize = 10;
 
 /// How Kafka Streams ends the names of the topics that it empties itself.
-const REPARTITION_SUFFIXES: [&str; 3] =
-    ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+const REPARTITION_SUFFIXES: [&str; 3] = [
+    "-repartition",
+    "-subscription-registration-topic",
+    "-subscription-response-topic",
+];
 
 #[derive(Debug, Default)]
 pub struct GroupReport {
@@ -40,42 +46,87 @@ impl GroupReport {
     /// Answers [`RequestBody::Groups`](tanist_model::operator::RequestBody::Groups).
     pub fn answer(&self, query: &GroupQuery) -> OperatorResponse {
         let all = &self.all;
-        let named = all.groups.iter().filter(|group| query.name.as_ref().is_none_or(|name| *name == group.name));
+        let named = all
+            .groups
+            .iter()
+            .filter(|group| query.name.as_ref().is_none_or(|name| *name == group.name));
         let groups: Vec<GroupView> = named.filter_map(|group| select(group, query)).collect();
         if let Some(name) = &query.name
             && groups.is_empty()
         {
             let names = all.groups.iter().map(|group| group.name.as_str());
-            let containing: Vec<&str> = names.clone().filter(|other| other.contains(name.as_str())).take(20).collect();
-            let similar = if containing.is_empty() { similar(name, names, 3) } else { containing };
+            let containing: Vec<&str> = names
+                .clone()
+                .filter(|other| other.contains(name.as_str()))
+                .take(20)
+                .collect();
+            let similar = if containing.is_empty() {
+                similar(name, names, 3)
+            } else {
+                containing
+            };
             let similar = similar.into_iter().map(str::to_owned).collect();
-            return OperatorResponse::NotFound(NotFound::Group { name: name.clone(), similar });
+            return OperatorResponse::NotFound(NotFound::Group {
+                name: name.clone(),
+                similar,
+            });
         }
         let (query, silent_brokers) = (query.clone(), all.silent_brokers.clone());
-        let mut view = with_groups(GroupsView { query, groups: Vec::new(), silent_brokers, ..*all }, groups);
+        let mut view = with_groups(
+            GroupsView {
+                query,
+                groups: Vec::new(),
+                silent_brokers,
+                ..*all
+            },
+            groups,
+        );
         view.groups.truncate(ROWS_MAX);
         OperatorResponse::Groups(Box::new(view))
     }
 
-    /// Returns one alert for all groups that have stopped, and one for all that lose records. In the names of `ignored`
-    /// groups, a final `*` stands for any text.
+    /// Returns one alert for all groups that have stopped, and one for all that lose records. In
+    /// the names of `ignored` groups, a final `*` stands for any text.
     pub fn alerts(&self, ignored: &BTreeSet<String>) -> GroupAlerts {
         let is_ignored = |name: &str| {
-            ignored.iter().any(|one| one.strip_suffix('*').map_or(one == name, |prefix| name.starts_with(prefix)))
+            ignored.iter().any(|one| {
+                one.strip_suffix('*')
+                    .map_or(one == name, |prefix| name.starts_with(prefix))
+            })
         };
-        let mut watched: Vec<&GroupView> =
-            self.all.groups.iter().filter(|group| group.progress.is_behind && !is_ignored(&group.name)).collect();
-        // Each change of the text is a record in the audit log, so the order must not depend on the lag.
+        let mut watched: Vec<&GroupView> = self
+            .all
+            .groups
+            .iter()
+            .filter(|group| group.progress.is_behind && !is_ignored(&group.name))
+            .collect();
+        // Each change of the text is a record in the audit log, so the order must not depend on the
+        // lag.
         watched.sort_by(|one, other| one.name.cmp(&other.name));
-        let stopped = watched.iter().copied().filter(|group| group.has_stopped && !is_abandoned(group));
+        let stopped = watched
+            .iter()
+            .copied()
+            .filter(|group| group.has_stopped && !is_abandoned(group));
         let losing = watched.iter().copied().filter(|group| {
-            group.retention.as_ref().is_some_and(|risk| risk.lost_records == 0 || !is_abandoned(group))
+            group
+                .retention
+                .as_ref()
+                .is_some_and(|risk| risk.lost_records == 0 || !is_abandoned(group))
         });
         let alerts = [
-            (GROUPS_STOPPED, groups_stopped(&stopped.collect::<Vec<_>>(), self.all.read_wall_ms)),
-            (GROUPS_RETENTION, groups_lose_records(&losing.collect::<Vec<_>>())),
+            (
+                GROUPS_STOPPED,
+                groups_stopped(&stopped.collect::<Vec<_>>(), self.all.read_wall_ms),
+            ),
+            (
+                GROUPS_RETENTION,
+                groups_lose_records(&losing.collect::<Vec<_>>()),
+            ),
         ];
-        alerts.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
+        alerts
+            .into_iter()
+            .filter_map(|(key, text)| Some((key, text?)))
+            .collect()
     }
 }
 
@@ -83,13 +134,31 @@ impl GroupReport {
 pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> GroupsView {
     groups.sort_by(|one, other| {
         let key = |group: &GroupView| {
-            (group.standing(), !group.needs_explanation(), is_abandoned(group), Reverse(group.progress.lag.time))
+            (
+                group.standing(),
+                !group.needs_explanation(),
+                is_abandoned(group),
+                Reverse(group.progress.lag.time),
+            )
         };
-        key(one).cmp(&key(other)).then_with(|| one.name.cmp(&other.name))
+        key(one)
+            .cmp(&key(other))
+            .then_with(|| one.name.cmp(&other.name))
     });
-    let count = |standing| groups.iter().filter(|group| group.standing() == standing).count();
+    let count = |standing| {
+        groups
+            .iter()
+            .filter(|group| group.standing() == standing)
+            .count()
+    };
     let (in_trouble, not_known) = (count(Standing::InTrouble), count(Standing::NotKnown));
-    GroupsView { count: groups.len(), in_trouble, not_known, groups, ..view }
+    GroupsView {
+        count: groups.len(),
+        in_trouble,
+        not_known,
+        groups,
+        ..view
+    }
 }
 
 fn is_abandoned(group: &GroupView) -> bool {
@@ -102,7 +171,10 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
     if !query.topics.is_empty() && !group.topics.iter().any(is_wanted) {
         return None;
     }
-    let partitions = group.partitions.iter().filter(|row| is_wanted(&row.partition.topic));
+    let partitions = group
+        .partitions
+        .iter()
+        .filter(|row| is_wanted(&row.partition.topic));
     let progress = progress_of(partitions.clone());
     let rows = if query.name.is_some() { ROWS_MAX } else { 0 };
     Some(GroupView {
@@ -115,10 +187,31 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
             };
             is_about_all || progress.is_behind || is_wanted(&found.partition.topic)
         }),
-        retention: group.retention.clone().filter(|risk| is_wanted(&risk.topic)),
-        jumps: group.jumps.iter().filter(|jump| is_wanted(&jump.topic)).take(TOPICS_MAX).cloned().collect(),
-        topics: group.topics.iter().filter(|topic| is_wanted(topic)).take(rows.max(TOPICS_MAX)).cloned().collect(),
-        left_topics: group.left_topics.iter().filter(|topic| is_wanted(topic)).take(TOPICS_MAX).cloned().collect(),
+        retention: group
+            .retention
+            .clone()
+            .filter(|risk| is_wanted(&risk.topic)),
+        jumps: group
+            .jumps
+            .iter()
+            .filter(|jump| is_wanted(&jump.topic))
+            .take(TOPICS_MAX)
+            .cloned()
+            .collect(),
+        topics: group
+            .topics
+            .iter()
+            .filter(|topic| is_wanted(topic))
+            .take(rows.max(TOPICS_MAX))
+            .cloned()
+            .collect(),
+        left_topics: group
+            .left_topics
+            .iter()
+            .filter(|topic| is_wanted(topic))
+            .take(TOPICS_MAX)
+            .cloned()
+            .collect(),
         members: group.members.iter().take(rows).cloned().collect(),
         partitions: partitions.take(rows).cloned().collect(),
         ..*group
@@ -127,8 +220,15 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
 
 /// Sums up the partitions that count. Without any, nothing is known.
 fn progress_of<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Progress {
-    let mut counted = partitions.filter(|row| row.is_subscribed).map(|row| row.progress).peekable();
-    if counted.peek().is_some() { Progress::sum(counted) } else { Progress::unknown() }
+    let mut counted = partitions
+        .filter(|row| row.is_subscribed)
+        .map(|row| row.progress)
+        .peekable();
+    if counted.peek().is_some() {
+        Progress::sum(counted)
+    } else {
+        Progress::unknown()
+    }
 }
 
 impl Group {
@@ -141,19 +241,43 @@ impl Group {
     ) -> GroupView {
         let members = self.membership.members.iter().flatten();
         let mut members: Vec<MemberView> = members
-            .map(|member| MemberView { member: member.clone(), partition_count: 0, progress: Progress::default() })
+            .map(|member| MemberView {
+                member: member.clone(),
+                partition_count: 0,
+                progress: Progress::default(),
+            })
             .collect();
         let (mut partitions, mut topics) = (Vec::new(), BTreeSet::new());
         let committed = self.positions.iter().map(|(id, position)| {
-            let Position { commit, owner, range, is_subscribed, progress, .. } = *position;
-            (id, Some(commit.offset), owner, range, is_subscribed, progress)
+            let Position {
+                commit,
+                owner,
+                range,
+                is_subscribed,
+                progress,
+                ..
+            } = *position;
+            (
+                id,
+                Some(commit.offset),
+                owner,
+                range,
+                is_subscribed,
+                progress,
+            )
         });
         let uncommitted = self.uncommitted.iter().map(|(id, partition)| {
-            let progress = if partition.is_known() { Progress::default() } else { Progress::unknown() };
+            let progress = if partition.is_known() {
+                Progress::default()
+            } else {
+                Progress::unknown()
+            };
             (id, None, partition.owner, partition.range, true, progress)
         });
         for (id, committed, owner, range, is_subscribed, progress) in committed.chain(uncommitted) {
-            let Some(partition) = kafka.partition_name(id) else { continue };
+            let Some(partition) = kafka.partition_name(id) else {
+                continue;
+            };
             if is_subscribed && !topics.contains(&partition.topic) {
                 topics.insert(partition.topic.clone());
             }
@@ -163,14 +287,27 @@ impl Group {
                 owner.member.name.clone()
             });
             let end = range.map(|range| range.end);
-            partitions.push(GroupPartition { partition, committed, end, member, is_subscribed, progress });
+            partitions.push(GroupPartition {
+                partition,
+                committed,
+                end,
+                member,
+                is_subscribed,
+                progress,
+            });
         }
         // Rows that keep up stay in their places from one reading to the next.
-        let worst_first =
-            |progress: Progress| (Reverse(progress.is_behind.then_some(progress.lag)), progress.is_known());
+        let worst_first = |progress: Progress| {
+            (
+                Reverse(progress.is_behind.then_some(progress.lag)),
+                progress.is_known(),
+            )
+        };
         members.sort_by_key(|row| (worst_first(row.progress), row.member.name.clone()));
         partitions.sort_by_key(|row| (worst_first(row.progress), !row.is_subscribed));
-        let left = partitions.iter().filter(|row| !row.is_subscribed && 0 < row.progress.lag.records);
+        let left = partitions
+            .iter()
+            .filter(|row| !row.is_subscribed && 0 < row.progress.lag.records);
         GroupView {
             name: name.to_owned(),
             state: self.membership.state,
@@ -189,13 +326,17 @@ impl Group {
     }
 
     fn jumps(&self, kafka: &KafkaHealth<'_>) -> Vec<CommitJump> {
-        let told = self
-            .jumps
-            .iter()
-            .filter(|((topic, kind), _)| *kind != JumpKind::OverDeleted || loses_records(*topic, kafka));
+        let told = self.jumps.iter().filter(|((topic, kind), _)| {
+            *kind != JumpKind::OverDeleted || loses_records(*topic, kafka)
+        });
         let jumps = told.filter_map(|((topic, kind), (records, at))| {
             let topic = kafka.context.topology.topics.get(topic)?.name.clone();
-            Some(CommitJump { kind: *kind, topic, records: *records, at_wall_ms: wall_ms(*at) })
+            Some(CommitJump {
+                kind: *kind,
+                topic,
+                records: *records,
+                at_wall_ms: wall_ms(*at),
+            })
         });
         let mut jumps: Vec<CommitJump> = jumps.collect();
         jumps.sort_by_key(|jump| Reverse(jump.at_wall_ms));
@@ -213,27 +354,54 @@ impl Group {
         }
         lost.retain(|topic, _| loses_records(*topic, kafka));
         let (topic, lost_records) = lost.into_iter().max_by_key(|(_, records)| *records)?;
-        Some(RetentionRisk { topic: kafka.context.topology.topics.get(&topic)?.name.clone(), lost_records })
+        Some(RetentionRisk {
+            topic: kafka.context.topology.topics.get(&topic)?.name.clone(),
+            lost_records,
+        })
     }
 }
 
-/// Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has read.
+/// Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has
+/// read.
 fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
     let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
-    let name = kafka.context.topology.topics.get(&topic).map_or("", |topic| &topic.name);
-    !REPARTITION_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+    let name = kafka
+        .context
+        .topology
+        .topics
+        .get(&topic)
+        .map_or("", |topic| &topic.name);
+    !REPARTITION_SUFFIXES
+        .iter()
+        .any(|suffix| name.ends_with(suffix))
         && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
 }
 
-/// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the unread ones fill three quarters
-/// of what Kafka keeps, and the group does not catch up.
+/// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the
+/// unread ones fill three quarters of what Kafka keeps, and the group does not catch up.
 fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<u64> {
-    let (range, Progress { lag, is_behind, rates, .. }) = (position.range?, position.progress);
-    let retention = kafka.context.topic_settings.get(&id.topic).map(Retention::of);
+    let (
+        range,
+        Progress {
+            lag,
+            is_behind,
+            rates,
+            ..
+        },
+    ) = (position.range?, position.progress);
+    let retention = kafka
+        .context
+        .topic_settings
+        .get(&id.topic)
+        .map(Retention::of);
     let lost = range.deleted_after(position.commit.offset);
-    let is_too_old = retention.and_then(|known| known.time).is_some_and(|time| time - time / 4 <= lag.time);
-    // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes records.
-    let deletes_by_size = Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());
+    let is_too_old = retention
+        .and_then(|known| known.time)
+        .is_some_and(|time| time - time / 4 <= lag.time);
+    // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes
+    // records.
+    let deletes_by_size =
+        Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());
     let kept = range.end.0.saturating_sub(range.start.0);
     let is_too_many = deletes_by_size && kept - kept / 4 <= lag.records;
     let falls_behind = is_behind && rates.is_some_and(|rates| rates.pace() != Pace::Faster);

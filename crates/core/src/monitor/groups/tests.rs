@@ -15,10 +15,12 @@ use tanist_text::render::{Style, answer, groups as text};
 /// 14:00:00 UTC.
 const START_WALL_MS: u64 = 1_795_356_000_000;
 
-/// The group `billing` with two members, which read two partitions each. b1 leads the first two, and is the coordinator.
+/// The group `billing` with two members, which read two partitions each. b1 leads the first two,
+/// and is the coordinator.
 struct World {
     second: u64,
-    /// Records per second for each partition: what producers write, and the most that the group can read.
+    /// Records per second for each partition: what producers write, and the most that the group can
+    /// read.
     writes: [u64; 4],
     reads: [u64; 4],
     /// The ends of the logs after each second.
@@ -30,7 +32,8 @@ struct World {
     open_transaction: Option<u64>,
     state: GroupState,
     subscribes: bool,
-    /// The number of each member, and its partitions. Those from 2 on belong to the topic t2 if the cluster has it.
+    /// The number of each member, and its partitions. Those from 2 on belong to the topic t2 if the
+    /// cluster has it.
     members: Vec<(u64, Vec<i32>)>,
     uncommitted: BTreeSet<i32>,
     commits_have_epochs: bool,
@@ -44,7 +47,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let cluster = "broker b1\nbroker b2\np0..p1 led b1 of 1,2 isr 1,2 min 2\np2..p3 led b2 of 2,1 isr 1,2 min 2";
+        let cluster = "broker b1\n\
+                       broker b2\n\
+                       p0..p1 led b1 of 1,2 isr 1,2 min 2\n\
+                       p2..p3 led b2 of 2,1 isr 1,2 min 2";
         Self {
             second: 0,
             writes: [100; 4],
@@ -75,9 +81,17 @@ impl World {
     fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.second += 1;
-            let ends: [u64; 4] = std::array::from_fn(|p| self.ends.last().unwrap()[p] + self.writes[p]);
-            let readable = |p: usize| if p == 0 { self.open_transaction.unwrap_or(ends[p]) } else { ends[p] };
-            self.positions = std::array::from_fn(|p| (self.positions[p] + self.reads[p]).min(readable(p)));
+            let ends: [u64; 4] =
+                std::array::from_fn(|p| self.ends.last().unwrap()[p] + self.writes[p]);
+            let readable = |p: usize| {
+                if p == 0 {
+                    self.open_transaction.unwrap_or(ends[p])
+                } else {
+                    ends[p]
+                }
+            };
+            self.positions =
+                std::array::from_fn(|p| (self.positions[p] + self.reads[p]).min(readable(p)));
             self.ends.push(ends);
             if self.second.is_multiple_of(self.commit_every_s) {
                 self.commits = self.positions;
@@ -95,54 +109,108 @@ impl World {
     }
 
     fn read(&mut self) -> GroupReport {
-        for (broker, ms) in
-            [BrokerId(1), BrokerId(2)].into_iter().zip(self.ping_ms).filter(|(id, _)| Some(*id) != self.dead)
+        for (broker, ms) in [BrokerId(1), BrokerId(2)]
+            .into_iter()
+            .zip(self.ping_ms)
+            .filter(|(id, _)| Some(*id) != self.dead)
         {
-            self.context.response_times.entry(broker).or_default().add(Duration::from_millis(ms));
+            self.context
+                .response_times
+                .entry(broker)
+                .or_default()
+                .add(Duration::from_millis(ms));
         }
         let member = |(number, own): &(u64, Vec<i32>)| {
             let name = format!("app-{number}");
-            let member = Member { id: name.clone(), name, host: format!("10.0.0.{number}") };
+            let member = Member {
+                id: name.clone(),
+                name,
+                host: format!("10.0.0.{number}"),
+            };
             (member, own.iter().map(|p| self.partition(*p)).collect())
         };
-        let members = if self.state == GroupState::Empty { &[][..] } else { &self.members };
-        let commits = (0..).zip(self.commits).filter(|(p, _)| !self.uncommitted.contains(p));
-        let commit = |offset| Commit { offset: Offset(offset), has_epoch: self.commits_have_epochs };
+        let members = if self.state == GroupState::Empty {
+            &[][..]
+        } else {
+            &self.members
+        };
+        let commits = (0..)
+            .zip(self.commits)
+            .filter(|(p, _)| !self.uncommitted.contains(p));
+        let commit = |offset| Commit {
+            offset: Offset(offset),
+            has_epoch: self.commits_have_epochs,
+        };
         let group = DescribedGroup {
             coordinator: BrokerId(1),
             state: self.state,
             members: Some(members.iter().map(member).collect()),
             subscribes: self.subscribes,
-            commits: commits.map(|(p, offset)| (self.partition(p), commit(offset))).collect(),
+            commits: commits
+                .map(|(p, offset)| (self.partition(p), commit(offset)))
+                .collect(),
         };
-        let mut reading = GroupsReading { wall_ms: START_WALL_MS + 1000 * self.second, ..GroupsReading::default() };
+        let mut reading = GroupsReading {
+            wall_ms: START_WALL_MS + 1000 * self.second,
+            ..GroupsReading::default()
+        };
         reading.silent_brokers.extend(self.dead);
         if !self.is_deleted && self.dead != Some(BrokerId(1)) {
             reading.groups.insert("billing".to_owned(), group);
         }
-        for (p, end) in (0..).zip(*self.ends.last().unwrap()).filter(|(p, _)| self.dead != Some(BrokerId(1 + p / 2))) {
-            let last_stable = Offset(if p == 0 { self.open_transaction.unwrap_or(end) } else { end });
-            reading
-                .logs
-                .insert(self.partition(p), LogRange { start: Offset(self.log_start), last_stable, end: Offset(end) });
+        for (p, end) in (0..)
+            .zip(*self.ends.last().unwrap())
+            .filter(|(p, _)| self.dead != Some(BrokerId(1 + p / 2)))
+        {
+            let last_stable = Offset(if p == 0 {
+                self.open_transaction.unwrap_or(end)
+            } else {
+                end
+            });
+            reading.logs.insert(
+                self.partition(p),
+                LogRange {
+                    start: Offset(self.log_start),
+                    last_stable,
+                    end: Offset(end),
+                },
+            );
         }
         let mut questions = self.monitor.note_logs(&reading, &self.context);
         while !questions.is_empty() {
             self.questions += questions.len();
-            let answers = questions.iter().map(|(id, wall_ms)| (*id, self.first_record(id, *wall_ms))).collect();
+            let answers = questions
+                .iter()
+                .map(|(id, wall_ms)| (*id, self.first_record(id, *wall_ms)))
+                .collect();
             questions = self.monitor.note_past(&answers);
         }
-        self.monitor.report(reading, &self.context, ReadingCost::default())
+        self.monitor
+            .report(reading, &self.context, ReadingCost::default())
     }
 
     fn partition(&self, number: i32) -> PartitionId {
-        let moved = PartitionId { topic: topic(2), number };
-        if self.context.topology.partitions.contains_key(&moved) { moved } else { partition(number) }
+        let moved = PartitionId {
+            topic: topic(2),
+            number,
+        };
+        if self.context.topology.partitions.contains_key(&moved) {
+            moved
+        } else {
+            partition(number)
+        }
     }
 
     fn add_topic(&mut self, number: u8, name: &str) {
         let topics = &mut Arc::make_mut(&mut self.context.topology).topics;
-        topics.insert(topic(number), Topic { name: name.to_owned(), internal: false, min_isr: None });
+        topics.insert(
+            topic(number),
+            Topic {
+                name: name.to_owned(),
+                internal: false,
+                min_isr: None,
+            },
+        );
     }
 
     /// Moves the last two partitions into the topic t2.
@@ -151,7 +219,15 @@ impl World {
         let partitions = &mut Arc::make_mut(&mut self.context.topology).partitions;
         for number in 2..4 {
             let moved = partitions.remove(&partition(number));
-            partitions.extend(moved.map(|moved| (PartitionId { topic: topic(2), number }, moved)));
+            partitions.extend(moved.map(|moved| {
+                (
+                    PartitionId {
+                        topic: topic(2),
+                        number,
+                    },
+                    moved,
+                )
+            }));
         }
     }
 
@@ -164,8 +240,12 @@ impl World {
 
     fn first_record(&self, id: &PartitionId, from_wall_ms: u64) -> Option<(Offset, u64)> {
         let p = usize::try_from(id.number).unwrap();
-        let mut seconds = self.ends.windows(2).zip((1..).map(|second| START_WALL_MS + 1000 * second));
-        let found = seconds.find(|(ends, at)| from_wall_ms <= *at && ends[0][p].max(self.log_start) < ends[1][p]);
+        let mut seconds = self
+            .ends
+            .windows(2)
+            .zip((1..).map(|second| START_WALL_MS + 1000 * second));
+        let found = seconds
+            .find(|(ends, at)| from_wall_ms <= *at && ends[0][p].max(self.log_start) < ends[1][p]);
         found.map(|(ends, at)| (Offset(ends[0][p].max(self.log_start)), at))
     }
 
@@ -177,10 +257,21 @@ impl World {
         let topology = Arc::make_mut(&mut self.context.topology);
         let mut only = topology.partitions[&partition(0)].clone();
         only.isr.remove(&BrokerId(2));
-        topology
-            .topics
-            .insert(topic(9), Topic { name: "__consumer_offsets".to_owned(), internal: true, min_isr: Some(2) });
-        topology.partitions.insert(PartitionId { topic: topic(9), number: 0 }, only);
+        topology.topics.insert(
+            topic(9),
+            Topic {
+                name: "__consumer_offsets".to_owned(),
+                internal: true,
+                min_isr: Some(2),
+            },
+        );
+        topology.partitions.insert(
+            PartitionId {
+                topic: topic(9),
+                number: 0,
+            },
+            only,
+        );
         self.commit_every_s = u64::MAX;
     }
 }
@@ -191,15 +282,23 @@ fn billing(report: &GroupReport) -> &GroupView {
 
 fn sentences(report: &GroupReport) -> String {
     let (group, now) = (billing(report), report.all.read_wall_ms);
-    format!("{} {}", text::verdict(group, now), Text::join(text::explanation(group, now), " ").plain())
-        .trim_end()
-        .to_owned()
+    format!(
+        "{} {}",
+        text::verdict(group, now),
+        Text::join(text::explanation(group, now), " ").plain()
+    )
+    .trim_end()
+    .to_owned()
 }
 
 /// Returns the causes that Tanist has named one after the other.
 fn named_causes(reports: &[GroupReport]) -> Vec<LagCause> {
-    let causes = reports.iter().filter_map(|report| Some(billing(report).diagnosis.as_ref()?.cause));
-    let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
+    let causes = reports
+        .iter()
+        .filter_map(|report| Some(billing(report).diagnosis.as_ref()?.cause));
+    let mut named: Vec<LagCause> = causes
+        .filter(|cause| !matches!(cause, LagCause::Unknown(_)))
+        .collect();
     named.dedup();
     named
 }
@@ -215,16 +314,32 @@ fn planted_causes_are_named_and_no_others() {
         ("member is slow", |world| world.reads[2..].fill(20)),
         ("database is slow", |world| world.reads = [20; 4]),
         ("traffic rises", |world| world.writes = [600; 4]),
-        ("one key is hot", |world| (world.writes[1], world.reads[0]) = (900, 15)),
-        ("rebalances", |world| (world.state, world.reads) = (GroupState::Rebalancing, [0; 4])),
+        ("one key is hot", |world| {
+            (world.writes[1], world.reads[0]) = (900, 15)
+        }),
+        ("rebalances", |world| {
+            (world.state, world.reads) = (GroupState::Rebalancing, [0; 4])
+        }),
         ("offsets are reset", |world| world.positions = [0; 4]),
-        ("transaction hangs", |world| world.open_transaction = Some(world.positions[0])),
-        ("leader dies", |world| (world.dead, world.reads) = (Some(BrokerId(2)), [150, 150, 0, 0])),
-        ("coordinator dies", |world| (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])),
+        ("transaction hangs", |world| {
+            world.open_transaction = Some(world.positions[0])
+        }),
+        ("leader dies", |world| {
+            (world.dead, world.reads) = (Some(BrokerId(2)), [150, 150, 0, 0])
+        }),
+        ("coordinator dies", |world| {
+            (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])
+        }),
         ("commits fail", World::break_offsets_topic),
-        ("broker is slow", |world| (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])),
-        ("all brokers seem slow", |world| (world.ping_ms, world.reads) = ([800; 2], [20; 4])),
-        ("only Tanist is cut off", |world| (world.dead, world.commit_every_s) = (Some(BrokerId(2)), 50)),
+        ("broker is slow", |world| {
+            (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])
+        }),
+        ("all brokers seem slow", |world| {
+            (world.ping_ms, world.reads) = ([800; 2], [20; 4])
+        }),
+        ("only Tanist is cut off", |world| {
+            (world.dead, world.commit_every_s) = (Some(BrokerId(2)), 50)
+        }),
     ];
     let mut told = String::new();
     for (name, plant) in cases {
@@ -278,11 +393,23 @@ fn healthy_groups_are_never_accused() {
         let mut world = World::new();
         prepare(&mut world);
         let reports = world.watch(30);
-        assert!(named_causes(&reports).is_empty(), "{name}: {:?}", named_causes(&reports));
-        assert!(reports.iter().all(|report| report.alerts(&BTreeSet::new()).is_empty()), "{name}");
+        assert!(
+            named_causes(&reports).is_empty(),
+            "{name}: {:?}",
+            named_causes(&reports)
+        );
+        assert!(
+            reports
+                .iter()
+                .all(|report| report.alerts(&BTreeSet::new()).is_empty()),
+            "{name}"
+        );
         let has_members = world.state != GroupState::Empty;
-        let expected =
-            if has_members { "billing keeps up." } else { "billing has no members, and no records wait for it." };
+        let expected = if has_members {
+            "billing keeps up."
+        } else {
+            "billing has no members, and no records wait for it."
+        };
         assert_eq!(sentences(reports.last().unwrap()), expected, "{name}");
     }
 }
@@ -290,9 +417,15 @@ fn healthy_groups_are_never_accused() {
 #[test]
 fn group_is_not_accused_after_a_fault_of_others() {
     let cases: [Case; 3] = [
-        ("coordinator dies", |world| (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])),
-        ("broker is slow", |world| (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])),
-        ("transaction hangs", |world| (world.open_transaction, world.reads[0]) = (Some(world.positions[0]), 0)),
+        ("coordinator dies", |world| {
+            (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])
+        }),
+        ("broker is slow", |world| {
+            (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])
+        }),
+        ("transaction hangs", |world| {
+            (world.open_transaction, world.reads[0]) = (Some(world.positions[0]), 0)
+        }),
     ];
     for (name, plant) in cases {
         let mut world = World::new();
@@ -320,7 +453,11 @@ fn lag_from_before_the_start_is_known_at_the_first_reading() {
         world.pass(seconds);
     }
     let report = world.read();
-    let error = billing(&report).progress.lag.time.abs_diff(Duration::from_mins(190));
+    let error = billing(&report)
+        .progress
+        .lag
+        .time
+        .abs_diff(Duration::from_mins(190));
     assert!(error < Duration::from_mins(19), "{}", sentences(&report));
     let questions = world.questions;
     assert!(questions <= 4 * 10, "{questions}");
@@ -331,15 +468,22 @@ fn lag_from_before_the_start_is_known_at_the_first_reading() {
 #[test]
 fn stopped_group_raises_alerts_whose_texts_do_not_change() {
     let mut world = World::new();
-    world.context.topic_settings =
-        Arc::new([(topic(1), [("retention.ms".to_owned(), "1200000".to_owned())].into())].into());
+    world.context.topic_settings = Arc::new(
+        [(
+            topic(1),
+            [("retention.ms".to_owned(), "1200000".to_owned())].into(),
+        )]
+        .into(),
+    );
     world.watch(5);
     world.stop_consumers();
     let mut reports = world.watch(20);
     world.log_start = world.commits[0] + 500;
     reports.extend(world.watch(1));
-    let mut changes: Vec<_> =
-        reports.iter().map(|report| (report.all.read_wall_ms, report.alerts(&[].into()))).collect();
+    let mut changes: Vec<_> = reports
+        .iter()
+        .map(|report| (report.all.read_wall_ms, report.alerts(&[].into())))
+        .collect();
     changes.dedup_by(|(_, later), (_, earlier)| later == earlier);
     let mut told = String::new();
     for (wall_ms, alerts) in changes {
@@ -361,7 +505,10 @@ fn stopped_group_raises_alerts_whose_texts_do_not_change() {
         minute 25: Kafka deletes records that the consumer group billing has not read. Raise the retention of t1 until billing has caught up. Details: tanist groups billing
         minute 25: the consumer group billing has stopped. billing: the group has had no members since 14:05:10 UTC. Details: tanist groups billing
     "#]].assert_eq(&told);
-    assert_eq!(reports.last().unwrap().alerts(&["bill*".to_owned()].into()), [].into());
+    assert_eq!(
+        reports.last().unwrap().alerts(&["bill*".to_owned()].into()),
+        [].into()
+    );
 }
 
 #[test]
@@ -382,7 +529,13 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     let mut report = world.watch(4).pop().unwrap();
     report.all.denied = 2;
     let show = |report: &GroupReport, name: Option<&str>| {
-        answer(&report.answer(&GroupQuery { name: name.map(str::to_owned), topics: [].into() }), Style::plain(110))
+        answer(
+            &report.answer(&GroupQuery {
+                name: name.map(str::to_owned),
+                topics: [].into(),
+            }),
+            Style::plain(110),
+        )
     };
     let before = show(&report, None) + "\n" + &show(&report, Some("billing"));
     world.is_deleted = true;
@@ -417,7 +570,8 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     .assert_eq(&(before + "\n" + &show(&after, Some("billing")) + &show(&after, None)));
 }
 
-/// Each case prepares a world that has not begun. Returns the last answer after some more minutes, with the alerts.
+/// Each case prepares a world that has not begun. Returns the last answer after some more minutes,
+/// with the alerts.
 fn outcomes(cases: &[Case], minutes: u64) -> String {
     let mut told = String::new();
     for (name, play) in cases {
@@ -426,8 +580,13 @@ fn outcomes(cases: &[Case], minutes: u64) -> String {
         let report = world.watch(minutes).pop().unwrap();
         let [lag, records, ..] = text::progress_cells(billing(&report).progress, 0);
         let (standing, alerts) = (billing(&report).standing(), report.alerts(&[].into()));
-        writeln!(told, "{name}: {standing:?}, {lag}, {records}, {:?}\n  {}", alerts.keys(), sentences(&report))
-            .unwrap();
+        writeln!(
+            told,
+            "{name}: {standing:?}, {lag}, {records}, {:?}\n  {}",
+            alerts.keys(),
+            sentences(&report)
+        )
+        .unwrap();
     }
     told
 }
@@ -442,9 +601,15 @@ fn quiet_start(world: &mut World) {
 #[test]
 fn every_relation_of_commit_and_log_gets_its_answer() {
     let cases: [Case; 6] = [
-        ("no commit at all", |world| world.uncommitted = (0..4).collect()),
-        ("no commit for one partition", |world| world.uncommitted = [1].into()),
-        ("no commit for an empty partition", |world| (world.uncommitted, world.writes[1]) = ([1].into(), 0)),
+        ("no commit at all", |world| {
+            world.uncommitted = (0..4).collect()
+        }),
+        ("no commit for one partition", |world| {
+            world.uncommitted = [1].into()
+        }),
+        ("no commit for an empty partition", |world| {
+            (world.uncommitted, world.writes[1]) = ([1].into(), 0)
+        }),
         ("no commit and no members", |world| {
             world.uncommitted = [1].into();
             quiet_start(world);
@@ -530,9 +695,17 @@ fn group_without_members_never_keeps_up_while_a_record_waits() {
     let mut world = World::new();
     quiet_start(&mut world);
     world.stop_consumers();
-    assert_eq!(sentences(&world.watch(1)[0]), "billing has no members, and no records wait for it.");
+    assert_eq!(
+        sentences(&world.watch(1)[0]),
+        "billing has no members, and no records wait for it."
+    );
     world.write(1);
-    assert!(world.watch(3).iter().all(|report| billing(report).standing() != Standing::KeepsUp));
+    assert!(
+        world
+            .watch(3)
+            .iter()
+            .all(|report| billing(report).standing() != Standing::KeepsUp)
+    );
 }
 
 #[test]
@@ -552,7 +725,9 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
             world.uncommitted = [2, 3].into();
             reader_ends(world);
         }),
-        ("all members are replaced", |world| change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 3)),
+        ("all members are replaced", |world| {
+            change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 3)
+        }),
         ("the last old member had only this topic", |world| {
             world.split_topic();
             world.members = vec![(2, vec![0, 1, 2, 3])];
@@ -564,8 +739,12 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
             world.writes = [0; 4];
             world.watch(24 * 60);
         }),
-        ("the member unsubscribes", |world| change_members(world, &[(1, vec![0, 1, 2, 3])], 1)),
-        ("a new member reads fewer topics", |world| change_members(world, &[(1, vec![0, 1, 2, 3])], 2)),
+        ("the member unsubscribes", |world| {
+            change_members(world, &[(1, vec![0, 1, 2, 3])], 1)
+        }),
+        ("a new member reads fewer topics", |world| {
+            change_members(world, &[(1, vec![0, 1, 2, 3])], 2)
+        }),
         ("before Tanist's start", |world| {
             reader_ends(world);
             world.monitor = GroupMonitor::default();
@@ -599,9 +778,17 @@ fn no_topic_keeps_up_while_the_coordinator_is_down() {
     world.dead = Some(BrokerId(1));
     let report = world.watch(1).pop().unwrap();
     for topic in ["t1", "t2"] {
-        let answer =
-            answer(&report.answer(&GroupQuery { name: None, topics: [topic.to_owned()].into() }), Style::plain(200));
-        assert!(answer.contains("coordinator b1 does not answer") && answer.contains("unknown"), "{answer}");
+        let answer = answer(
+            &report.answer(&GroupQuery {
+                name: None,
+                topics: [topic.to_owned()].into(),
+            }),
+            Style::plain(200),
+        );
+        assert!(
+            answer.contains("coordinator b1 does not answer") && answer.contains("unknown"),
+            "{answer}"
+        );
     }
 }
 
@@ -615,7 +802,10 @@ fn one_long_outage_does_not_become_the_usual_wait() {
     for minutes in [60, 12] {
         world.reads = [0; 4];
         world.write(1);
-        assert!(billing(&world.watch(minutes).pop().unwrap()).has_stopped, "{minutes}");
+        assert!(
+            billing(&world.watch(minutes).pop().unwrap()).has_stopped,
+            "{minutes}"
+        );
         world.reads = [150; 4];
         world.watch(1);
     }
@@ -627,9 +817,11 @@ fn jumps_are_told_after_the_lag_is_gone() {
         world.watch(1);
         world.stop_consumers();
         world.watch(1);
-        (world.positions, world.commits, world.commits_have_epochs) = ([10_000; 4], [10_000; 4], has_epochs);
+        (world.positions, world.commits, world.commits_have_epochs) =
+            ([10_000; 4], [10_000; 4], has_epochs);
         world.read();
-        (world.state, world.reads, world.commits_have_epochs) = (GroupState::Stable, [150; 4], true);
+        (world.state, world.reads, world.commits_have_epochs) =
+            (GroupState::Stable, [150; 4], true);
     }
     let cases: [Case; 5] = [
         ("deleted under a slow consumer", |world| {
@@ -638,7 +830,9 @@ fn jumps_are_told_after_the_lag_is_gone() {
             (world.log_start, world.positions, world.reads) = (20_000, [20_000; 4], [150; 4]);
         }),
         ("set forward", |world| set_offsets(world, false)),
-        ("a consumer ran between two readings", |world| set_offsets(world, true)),
+        ("a consumer ran between two readings", |world| {
+            set_offsets(world, true)
+        }),
         ("set back", |world| {
             world.watch(1);
             (world.positions, world.commits) = ([5000; 4], [5000; 4]);
@@ -685,7 +879,12 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
             }
         }
         assert_eq!(named_causes(&reports), [LagCause::CrashLoop]);
-        assert!(reports[12..].iter().all(|report| sentences(report).contains("keep restarting")), "{pauses_s:?}");
+        assert!(
+            reports[12..]
+                .iter()
+                .all(|report| sentences(report).contains("keep restarting")),
+            "{pauses_s:?}"
+        );
         (world.state, world.members[0].0, world.reads) = (GroupState::Stable, 99, [150; 4]);
         assert_eq!(named_causes(&world.watch(3)), [LagCause::CatchingUp]);
     }
@@ -694,5 +893,8 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
 #[test]
 fn offsets_partition_follows_the_hash_code_of_java() {
     // The hash codes are 99162322 and the smallest integer, which Kafka counts as 0.
-    assert_eq!(["hello", "polygenelubricants"].map(|name| offsets_partition(name, 50)), [Some(22), Some(0)]);
+    assert_eq!(
+        ["hello", "polygenelubricants"].map(|name| offsets_partition(name, 50)),
+        [Some(22), Some(0)]
+    );
 }

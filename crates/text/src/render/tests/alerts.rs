@@ -7,8 +7,8 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use crate::render::alerts::{
-    AffectedPartitions, AlertText, BrokerData, FailedBroker, Outage, Recovery, Response, StuckFollowers, cluster,
-    controllers_down, new_connections_fail, outage, slow_copies,
+    AffectedPartitions, AlertText, BrokerData, FailedBroker, Outage, Recovery, Response,
+    StuckFollowers, cluster, controllers_down, new_connections_fail, outage, slow_copies,
 };
 use tanist_model::finding::FindingKind;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
@@ -21,8 +21,15 @@ use tanist_model::throttle::ThrottledCopies;
 use tanist_model::topology::{BrokerState, Registration, Topic, Topology};
 
 fn topology() -> Topology {
-    let registration = Registration { rack: None, state: BrokerState::Active };
-    let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
+    let registration = Registration {
+        rack: None,
+        state: BrokerState::Active,
+    };
+    let topic = Topic {
+        name: "orders".to_owned(),
+        internal: false,
+        min_isr: Some(2),
+    };
     Topology {
         brokers: (1..=4).map(|id| (b(id), registration.clone())).collect(),
         topics: [(ORDERS, topic)].into(),
@@ -30,7 +37,12 @@ fn topology() -> Topology {
     }
 }
 
-fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker<'static> {
+fn failed(
+    broker: i32,
+    kind: FindingKind,
+    failures: u16,
+    recovery: Recovery,
+) -> FailedBroker<'static> {
     FailedBroker {
         broker: BrokerId(broker),
         incident: IncidentId(2 * u64::from(broker.unsigned_abs())),
@@ -41,9 +53,28 @@ fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> 
     }
 }
 
-fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
-    let brokers = brokers.iter().map(|failed| FailedBroker { response, ..*failed }).collect();
-    shows(&outage(&Outage { brokers, partitions, errors: BTreeSet::new(), topology: &topology() }), &expected);
+fn check(
+    brokers: &[FailedBroker],
+    partitions: AffectedPartitions,
+    response: Response<'_>,
+    expected: Expect,
+) {
+    let brokers = brokers
+        .iter()
+        .map(|failed| FailedBroker {
+            response,
+            ..*failed
+        })
+        .collect();
+    shows(
+        &outage(&Outage {
+            brokers,
+            partitions,
+            errors: BTreeSet::new(),
+            topology: &topology(),
+        }),
+        &expected,
+    );
 }
 
 fn shows(text: &AlertText, expected: &Expect) {
@@ -69,8 +100,14 @@ const CRASHED: FailedBroker = FailedBroker {
 
 #[test]
 fn alert_about_a_handled_failure_asks_for_a_new_broker() {
-    let partitions = AffectedPartitions { at_min_isr: orders([0, 4]), ..AffectedPartitions::default() };
-    let failed_over = Response::FailedOver { partitions: 2, after: Duration::from_millis(430) };
+    let partitions = AffectedPartitions {
+        at_min_isr: orders([0, 4]),
+        ..AffectedPartitions::default()
+    };
+    let failed_over = Response::FailedOver {
+        partitions: 2,
+        after: Duration::from_millis(430),
+    };
     check(
         &[CRASHED],
         partitions,
@@ -83,7 +120,10 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         - Details: tanist why inc-4
     "#]],
     );
-    let back = FailedBroker { recovery: Recovery::CatchingUp, ..CRASHED };
+    let back = FailedBroker {
+        recovery: Recovery::CatchingUp,
+        ..CRASHED
+    };
     check(
         &[back],
         AffectedPartitions::default(),
@@ -94,7 +134,10 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         - Details: tanist why inc-4
     "#]],
     );
-    let often = FailedBroker { failures: 4, ..CRASHED };
+    let often = FailedBroker {
+        failures: 4,
+        ..CRASHED
+    };
     check(
         &[often],
         AffectedPartitions::default(),
@@ -109,8 +152,14 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
 
 #[test]
 fn refused_writes_are_explained_by_followers_that_do_not_copy() {
-    let partitions = AffectedPartitions { under_min_isr: orders([0, 4]), ..AffectedPartitions::default() };
-    let stuck = StuckFollowers { followers: [b(1), b(3)].into(), leaders: [b(2)].into() };
+    let partitions = AffectedPartitions {
+        under_min_isr: orders([0, 4]),
+        ..AffectedPartitions::default()
+    };
+    let stuck = StuckFollowers {
+        followers: [b(1), b(3)].into(),
+        leaders: [b(2)].into(),
+    };
     shows(
         &cluster(&partitions, &stuck, None, &topology()),
         &expect![[r#"
@@ -137,11 +186,17 @@ fn failed_failback_names_the_broker_and_what_to_check() {
 
 #[test]
 fn title_names_a_reassignment_that_waits_for_the_broker() {
-    let partitions = AffectedPartitions { reassigning: orders([0]), ..AffectedPartitions::default() };
+    let partitions = AffectedPartitions {
+        reassigning: orders([0]),
+        ..AffectedPartitions::default()
+    };
     check(
         &[CRASHED],
         partitions,
-        Response::FailedOver { partitions: 2, after: Duration::from_millis(430) },
+        Response::FailedOver {
+            partitions: 2,
+            after: Duration::from_millis(430),
+        },
         expect![[r#"
             b2 has crashed, and the reassignment of orders-0 waits for it
             - Its 2 partitions had new leaders after 430 ms.
@@ -156,7 +211,12 @@ fn title_names_a_reassignment_that_waits_for_the_broker() {
 fn alert_about_a_low_throttle_says_how_to_raise_it() {
     let takes = Some(Duration::from_hours(24 * 365 * 20));
     let (partitions, brokers) = (orders([0]), [BrokerId(1), BrokerId(4)].into());
-    let copies = ThrottledCopies { partitions, brokers, bytes_per_s: 10, takes };
+    let copies = ThrottledCopies {
+        partitions,
+        brokers,
+        bytes_per_s: 10,
+        takes,
+    };
     shows(
         &slow_copies(&copies, &topology()),
         &expect![[r#"
@@ -171,7 +231,12 @@ fn alert_about_a_low_throttle_says_how_to_raise_it() {
 fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
     let stable_time = Duration::from_mins(5);
     check(
-        &[failed(2, FindingKind::BrokerUnresponsive, 1, Recovery::Pausing)],
+        &[failed(
+            2,
+            FindingKind::BrokerUnresponsive,
+            1,
+            Recovery::Pausing,
+        )],
         AffectedPartitions::default(),
         Response::WillFailBack { stable_time },
         expect![[r#"
@@ -187,7 +252,11 @@ fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
 fn failing_new_connections_are_explained() {
     let failing = |error| BTreeMap::from([(b(1), error), (b(2), error)]);
     shows(
-        &new_connections_fail(&failing(ProbeError::ConnectionLimit), false, BTreeSet::new()),
+        &new_connections_fail(
+            &failing(ProbeError::ConnectionLimit),
+            false,
+            BTreeSet::new(),
+        ),
         &expect![[r#"
             new connections to b1 and b2 fail
             - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
@@ -226,8 +295,11 @@ fn alert_about_controllers_says_whether_another_one_may_fail() {
 
 #[test]
 fn alert_about_offline_partitions_names_the_last_copy() {
-    let partitions =
-        AffectedPartitions { offline: orders([0, 4]), last_copies: [b(2)].into(), ..AffectedPartitions::default() };
+    let partitions = AffectedPartitions {
+        offline: orders([0, 4]),
+        last_copies: [b(2)].into(),
+        ..AffectedPartitions::default()
+    };
     check(
         &[CRASHED],
         partitions,
@@ -238,8 +310,13 @@ fn alert_about_offline_partitions_names_the_last_copy() {
             - Details: tanist why inc-4
         "#]],
     );
-    let partitions = AffectedPartitions { offline: orders(0..8), ..AffectedPartitions::default() };
-    let all: Vec<_> = (1..=4).map(|id| failed(id, FindingKind::BrokerCrashed, 1, Recovery::Down)).collect();
+    let partitions = AffectedPartitions {
+        offline: orders(0..8),
+        ..AffectedPartitions::default()
+    };
+    let all: Vec<_> = (1..=4)
+        .map(|id| failed(id, FindingKind::BrokerCrashed, 1, Recovery::Down))
+        .collect();
     check(
         &all,
         partitions,
@@ -255,7 +332,10 @@ fn alert_about_offline_partitions_names_the_last_copy() {
 #[test]
 fn alert_says_why_tanist_does_not_act() {
     let held = Inaction::Held(vec![Objection::Paused]);
-    let partitions = AffectedPartitions { leader_unreachable: 1, ..AffectedPartitions::default() };
+    let partitions = AffectedPartitions {
+        leader_unreachable: 1,
+        ..AffectedPartitions::default()
+    };
     check(
         &[CRASHED],
         partitions.clone(),
@@ -295,7 +375,10 @@ fn alert_says_why_tanist_does_not_act() {
 
 #[test]
 fn alert_without_an_incident_names_the_partitions() {
-    let partitions = AffectedPartitions { under_min_isr: orders([7]), ..AffectedPartitions::default() };
+    let partitions = AffectedPartitions {
+        under_min_isr: orders([7]),
+        ..AffectedPartitions::default()
+    };
     shows(
         &cluster(&partitions, &StuckFollowers::default(), None, &topology()),
         &expect![[r#"
@@ -305,7 +388,12 @@ fn alert_without_an_incident_names_the_partitions() {
     "#]],
     );
     shows(
-        &cluster(&AffectedPartitions::default(), &StuckFollowers::default(), Some(ProbeError::NoAnswer), &topology()),
+        &cluster(
+            &AffectedPartitions::default(),
+            &StuckFollowers::default(),
+            Some(ProbeError::NoAnswer),
+            &topology(),
+        ),
         &expect![[r#"
         no Kafka broker answers
         - Check whether the brokers run, and whether the Tanist nodes can reach them: tanist status

@@ -10,7 +10,8 @@ use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
 use tanist_model::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
 use tanist_model::operator::view::{PlanDifference, PlanState, PlanView};
 use tanist_model::operator::{
-    AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse, RequestRefusal, UserRole,
+    AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse,
+    RequestRefusal, UserRole,
 };
 use tanist_model::record::{Body, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -98,9 +99,15 @@ fn audit_show_contains_the_complete_record() {
 
 #[test]
 fn plan_show_contains_the_complete_plan() {
-    let held =
-        GuardRuling::Held(vec![Objection::Paused, Objection::Suspected(b(1)), Objection::Collateral(orders([0, 1]))]);
-    let view = PlanView { ruling: Some(held), ..plan_view() };
+    let held = GuardRuling::Held(vec![
+        Objection::Paused,
+        Objection::Suspected(b(1)),
+        Objection::Collateral(orders([0, 1])),
+    ]);
+    let view = PlanView {
+        ruling: Some(held),
+        ..plan_view()
+    };
     shows(
         &OperatorResponse::Plan(Box::new(view)),
         expect![[r#"
@@ -158,7 +165,9 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
         last: RecordIndex(40),
         head: Digest([0x11; 32]),
         faults: vec![
-            ChainFault::Broken { index: RecordIndex(17) },
+            ChainFault::Broken {
+                index: RecordIndex(17),
+            },
             ChainFault::Truncated {
                 last: RecordIndex(40),
                 source: HeadSource::Peer(NodeId(1)),
@@ -166,8 +175,14 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
             },
         ],
         other_heads: vec![
-            HeadCopy { source: HeadSource::Checkpoint, head: Some((RecordIndex(40), Digest([0x11; 32]))) },
-            HeadCopy { source: HeadSource::Peer(NodeId(3)), head: None },
+            HeadCopy {
+                source: HeadSource::Checkpoint,
+                head: Some((RecordIndex(40), Digest([0x11; 32]))),
+            },
+            HeadCopy {
+                source: HeadSource::Peer(NodeId(3)),
+                head: None,
+            },
         ],
     };
     shows(
@@ -192,7 +207,11 @@ fn refused_command_says_what_to_do() {
         new: "ReorderAndElect".to_owned(),
     }];
     shows(
-        &OperatorResponse::Superseded { plan: PLAN, by: Some(Digest([0x6f; 32])), difference },
+        &OperatorResponse::Superseded {
+            plan: PLAN,
+            by: Some(Digest([0x6f; 32])),
+            difference,
+        },
         expect![[r#"
             nothing was approved, because plan 5e5e5e5e5e5e is out of date; plan 6f6f6f6f6f6f replaces it:
               tanist plan show 6f6f6f6f6f6f
@@ -200,21 +219,30 @@ fn refused_command_says_what_to_do() {
         "#]],
     );
     shows(
-        &OperatorResponse::NoQuorum { term: Term(9), reachable_nodes: vec![NodeId(2)] },
+        &OperatorResponse::NoQuorum {
+            term: Term(9),
+            reachable_nodes: vec![NodeId(2)],
+        },
         expect![[r#"
             nothing was changed, because Tanist has no majority (term 9): n2 reaches no other node. To pause Tanist
               anyway, create a file named PAUSE in the data directory of any node.
         "#]],
     );
     shows(
-        &OperatorResponse::MoreApprovalsNeeded { plan: PLAN, missing: 1 },
+        &OperatorResponse::MoreApprovalsNeeded {
+            plan: PLAN,
+            missing: 1,
+        },
         expect![[r#"
             you approved plan 5e5e5e5e5e5e; 1 more person must approve it before it runs
         "#]],
     );
     let eve = Person("eve\u{1b}[31m".to_owned());
     shows(
-        &OperatorResponse::Refused(RequestRefusal::MissingRole { by: eve, needed: UserRole::Approver }),
+        &OperatorResponse::Refused(RequestRefusal::MissingRole {
+            by: eve,
+            needed: UserRole::Approver,
+        }),
         expect![[r#"
             eve\u{1b}[31m needs the role approver. Send the token of somebody who has it, or ask an admin (tanist people
               role).
@@ -229,9 +257,18 @@ fn refused_step_says_how_to_get_the_missing_right() {
         entry.record.body = body;
         shows(&OperatorResponse::Record(Box::new(entry.clone())), expected);
     };
-    let steps = vec![StepOutcome { step: 1, status: StepStatus::Refused(StepRefusal::Denied), kafka_message: None }];
-    let denied =
-        Outcome { plan: PLAN, steps, status: OutcomeStatus::NotDone, timeline: Vec::new(), open_requests: Vec::new() };
+    let steps = vec![StepOutcome {
+        step: 1,
+        status: StepStatus::Refused(StepRefusal::Denied),
+        kafka_message: None,
+    }];
+    let denied = Outcome {
+        plan: PLAN,
+        steps,
+        status: OutcomeStatus::NotDone,
+        timeline: Vec::new(),
+        open_requests: Vec::new(),
+    };
     shown(
         Body::Outcome(denied),
         expect![[r#"
@@ -246,7 +283,14 @@ fn refused_step_says_how_to_get_the_missing_right() {
 }
 
 fn entries() -> Vec<AuditEntry> {
-    history().into_iter().map(|(index, record)| AuditEntry { index, hash: None, record }).collect()
+    history()
+        .into_iter()
+        .map(|(index, record)| AuditEntry {
+            index,
+            hash: None,
+            record,
+        })
+        .collect()
 }
 
 fn plan_view() -> PlanView {

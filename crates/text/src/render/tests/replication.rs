@@ -10,13 +10,17 @@ use tanist_model::fixture::{PLAN, b};
 use tanist_model::ids::{ControllerId, Rack};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, Lag, PartitionCounts, PartitionProblem, PartitionView, PartitionsView, ReplicaView,
+    BrokerReplicasView, BrokersView, Lag, PartitionCounts, PartitionProblem, PartitionView,
+    PartitionsView, ReplicaView,
 };
 use tanist_model::operator::restart_check::{RestartCheckView, RestartObjection};
 use tanist_model::operator::risk::TopicCounts;
 use tanist_model::topology::BrokerState;
 
-const LAG: Lag = Lag { records: 12_340, time: Duration::from_secs(41) };
+const LAG: Lag = Lag {
+    records: 12_340,
+    time: Duration::from_secs(41),
+};
 
 #[test]
 fn brokers_begin_with_those_that_are_down() {
@@ -71,8 +75,16 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
 
 #[test]
 fn empty_list_says_what_is_well() {
-    let counts = PartitionCounts { partitions: 60, under_replicated: 2, ..PartitionCounts::default() };
-    let view = PartitionsView { problem: Some(PartitionProblem::Offline), counts, ..PartitionsView::default() };
+    let counts = PartitionCounts {
+        partitions: 60,
+        under_replicated: 2,
+        ..PartitionCounts::default()
+    };
+    let view = PartitionsView {
+        problem: Some(PartitionProblem::Offline),
+        counts,
+        ..PartitionsView::default()
+    };
     shows(
         &OperatorResponse::Partitions(view),
         expect![[r#"
@@ -102,36 +114,68 @@ fn brokers() -> BrokersView {
         broker(3, BrokerState::Active, 1, Some(LAG), Some("orders-7")),
         broker(4, BrokerState::Active, 0, None, None),
     ];
-    BrokersView { metadata_age: Duration::from_millis(200), brokers }
+    BrokersView {
+        metadata_age: Duration::from_millis(200),
+        brokers,
+    }
 }
 
 fn partitions() -> PartitionsView {
-    let partition =
-        |number, leader: Option<i32>, in_sync: [bool; 3], lags: [Option<Lag>; 3], problems: &[_]| PartitionView {
-            topic: "orders".to_owned(),
-            partition: number,
-            leader: leader.map(b),
-            replicas: (1..)
-                .zip(in_sync)
-                .zip(lags)
-                .map(|((id, in_sync), lag)| ReplicaView { broker: b(id), in_sync, lag })
-                .collect(),
-            min_isr: Some(2),
-            reassigning: number == 9,
-            problems: problems.to_vec(),
-        };
+    let partition = |number,
+                     leader: Option<i32>,
+                     in_sync: [bool; 3],
+                     lags: [Option<Lag>; 3],
+                     problems: &[_]| PartitionView {
+        topic: "orders".to_owned(),
+        partition: number,
+        leader: leader.map(b),
+        replicas: (1..)
+            .zip(in_sync)
+            .zip(lags)
+            .map(|((id, in_sync), lag)| ReplicaView {
+                broker: b(id),
+                in_sync,
+                lag,
+            })
+            .collect(),
+        min_isr: Some(2),
+        reassigning: number == 9,
+        problems: problems.to_vec(),
+    };
     let none = Some(Lag::default());
     let partitions = vec![
-        partition(7, None, [true, false, false], [None; 3], &[PartitionProblem::Offline]),
-        partition(2, Some(1), [true, false, false], [None, None, Some(LAG)], &[PartitionProblem::UnderMinIsr]),
+        partition(
+            7,
+            None,
+            [true, false, false],
+            [None; 3],
+            &[PartitionProblem::Offline],
+        ),
+        partition(
+            2,
+            Some(1),
+            [true, false, false],
+            [None, None, Some(LAG)],
+            &[PartitionProblem::UnderMinIsr],
+        ),
         partition(
             3,
             Some(1),
             [true, true, false],
             [None, none, Some(LAG)],
-            &[PartitionProblem::AtMinIsr, PartitionProblem::UnderReplicated, PartitionProblem::Lagging],
+            &[
+                PartitionProblem::AtMinIsr,
+                PartitionProblem::UnderReplicated,
+                PartitionProblem::Lagging,
+            ],
         ),
-        partition(4, Some(1), [true, true, true], [None, none, Some(LAG)], &[PartitionProblem::Lagging]),
+        partition(
+            4,
+            Some(1),
+            [true, true, true],
+            [None, none, Some(LAG)],
+            &[PartitionProblem::Lagging],
+        ),
         partition(9, Some(1), [true, true, false], [None, none, none], &[]),
     ];
     let counts = PartitionCounts {
@@ -143,24 +187,54 @@ fn partitions() -> PartitionsView {
         lagging: 2,
         reassigning: 1,
     };
-    PartitionsView { metadata_age: Duration::from_millis(200), counts, partitions, ..PartitionsView::default() }
+    PartitionsView {
+        metadata_age: Duration::from_millis(200),
+        counts,
+        partitions,
+        ..PartitionsView::default()
+    }
 }
 
 #[test]
 fn restart_check_names_what_speaks_against_it() {
-    let partitions = |numbers: &[i32]| [("orders".to_owned(), numbers.iter().copied().collect())].into();
+    let partitions =
+        |numbers: &[i32]| [("orders".to_owned(), numbers.iter().copied().collect())].into();
     let reasons = vec![
-        RestartObjection::Offline { partitions: partitions(&[7]) },
-        RestartObjection::UnderMinIsr { partitions: partitions(&[0, 1, 2, 9]) },
-        RestartObjection::NotInSync { broker: b(1), partitions: partitions(&[0, 1, 2, 9]), lag: Some(LAG) },
-        RestartObjection::NotInSync { broker: b(3), partitions: partitions(&[7]), lag: None },
-        RestartObjection::NoSpareReplica { partitions: partitions(&[4]) },
-        RestartObjection::UnknownMinIsr { topics: ["a".to_owned(), "b".to_owned()].into() },
-        RestartObjection::ControllerMajority { not_following: [ControllerId(1), ControllerId(3)].into() },
-        RestartObjection::ControllerMajority { not_following: BTreeSet::new() },
+        RestartObjection::Offline {
+            partitions: partitions(&[7]),
+        },
+        RestartObjection::UnderMinIsr {
+            partitions: partitions(&[0, 1, 2, 9]),
+        },
+        RestartObjection::NotInSync {
+            broker: b(1),
+            partitions: partitions(&[0, 1, 2, 9]),
+            lag: Some(LAG),
+        },
+        RestartObjection::NotInSync {
+            broker: b(3),
+            partitions: partitions(&[7]),
+            lag: None,
+        },
+        RestartObjection::NoSpareReplica {
+            partitions: partitions(&[4]),
+        },
+        RestartObjection::UnknownMinIsr {
+            topics: ["a".to_owned(), "b".to_owned()].into(),
+        },
+        RestartObjection::ControllerMajority {
+            not_following: [ControllerId(1), ControllerId(3)].into(),
+        },
+        RestartObjection::ControllerMajority {
+            not_following: BTreeSet::new(),
+        },
         RestartObjection::PlanRunning { plan: PLAN },
-        RestartObjection::OldMetadata { age: Some(Duration::from_secs(9)) },
-        RestartObjection::UnknownBroker { known: [b(1), b(3)].into() },
+        RestartObjection::OldMetadata {
+            age: Some(Duration::from_secs(9)),
+        },
+        RestartObjection::UnknownBroker {
+            known: [b(1), b(3)].into(),
+        },
         RestartObjection::NoMajority,
     ];
     let view = |reasons: Vec<RestartObjection>, is_down, relieved| RestartCheckView {
@@ -191,7 +265,9 @@ fn restart_check_names_what_speaks_against_it() {
               Tanist has no majority, so it may not know which brokers work: see `tanist status`
         "#]],
     );
-    let yes = |is_down, relieved: TopicCounts| OperatorResponse::RestartCheck(view(vec![], is_down, relieved));
+    let yes = |is_down, relieved: TopicCounts| {
+        OperatorResponse::RestartCheck(view(vec![], is_down, relieved))
+    };
     shows(
         &yes(false, TopicCounts::new()),
         expect![[r#"

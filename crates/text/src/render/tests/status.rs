@@ -9,12 +9,14 @@ use super::shows;
 use crate::render::{Colour, Style, answer};
 use tanist_model::finding::FindingKind;
 use tanist_model::fixture::{PLAN, alert, b};
-use tanist_model::ids::{ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term};
+use tanist_model::ids::{
+    ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term,
+};
 use tanist_model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::view::{
-    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
-    PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
+    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView,
+    ObservationView, PauseView, PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
 };
 use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
 use tanist_model::ruling::Objection;
@@ -62,18 +64,35 @@ fn status_shows_incidents_before_tables() {
 
 #[test]
 fn status_says_what_happens_next_for_each_incident() {
-    let check = |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
-        let mut view = status();
-        let stable_time = Duration::from_secs(300);
-        let failback =
-            failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left), delay: None });
-        view.incidents = vec![IncidentView { state, failed_over, failback, ..view.incidents.remove(0) }];
-        let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
-        assert!(text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")), "{expected:?} is not in\n{text}");
-    };
+    let check =
+        |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
+            let mut view = status();
+            let stable_time = Duration::from_secs(300);
+            let failback = failback.map(|left| FailbackView {
+                stable_time,
+                remaining: Duration::from_secs(left),
+                delay: None,
+            });
+            view.incidents = vec![IncidentView {
+                state,
+                failed_over,
+                failback,
+                ..view.incidents.remove(0)
+            }];
+            let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
+            assert!(
+                text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")),
+                "{expected:?} is not in\n{text}"
+            );
+        };
     let no_action = |why| Some(IncidentState::NoAction(why));
     let crashed = Inaction::NothingToDo(FindingKind::BrokerCrashed);
-    check(None, false, None, "b1 has crashed; Tanist has not decided yet");
+    check(
+        None,
+        false,
+        None,
+        "b1 has crashed; Tanist has not decided yet",
+    );
     let moving = "b1 has crashed; Tanist is moving the leadership of its partitions";
     check(Some(IncidentState::InFlight(PLAN)), true, None, moving);
     check(
@@ -83,7 +102,10 @@ fn status_says_what_happens_next_for_each_incident() {
         "b1 has crashed; a plan waits for your approval: tanist plan show 5e5e5e5e5e5e",
     );
     check(
-        Some(IncidentState::Executed { plan: PLAN, status: OutcomeStatus::Done }),
+        Some(IncidentState::Executed {
+            plan: PLAN,
+            status: OutcomeStatus::Done,
+        }),
         true,
         None,
         "b1 has crashed; other brokers lead its partitions. Start b1 again",
@@ -94,10 +116,17 @@ fn status_says_what_happens_next_for_each_incident() {
         None,
         "b1 has crashed; Tanist does not act: Tanist is paused",
     );
-    let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been healthy for 5 min";
+    let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been healthy for 5 \
+                 min";
     check(no_action(crashed), true, Some(200), waits);
-    let catches_up = "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";
-    check(no_action(Inaction::NoPlan(NoPlan::NotStableYet)), true, Some(0), catches_up);
+    let catches_up =
+        "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";
+    check(
+        no_action(Inaction::NoPlan(NoPlan::NotStableYet)),
+        true,
+        Some(0),
+        catches_up,
+    );
 }
 
 #[test]
@@ -136,7 +165,11 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
 
 #[test]
 fn status_says_how_to_get_missing_data() {
-    let one = |why, probe, broker: Option<i32>| UnavailableProbe { error: why, probe, broker: broker.map(b) };
+    let one = |why, probe, broker: Option<i32>| UnavailableProbe {
+        error: why,
+        probe,
+        broker: broker.map(b),
+    };
     let view = StatusView {
         unavailable_probes: BTreeSet::from([
             one(ProbeError::Denied, ProbeKind::Offsets, Some(1)),
@@ -173,7 +206,10 @@ fn broker_with_failed_log_dir_is_named() {
     let mut view = status();
     view.brokers[1].failed_log_dirs = Some(1);
     let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(110));
-    assert!(text.contains("\nDisks\n  b2 has 1 failed log dir: check its disks\n"), "{text}");
+    assert!(
+        text.contains("\nDisks\n  b2 has 1 failed log dir: check its disks\n"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -181,15 +217,24 @@ fn node_with_different_settings_is_named() {
     let mut view = status();
     view.nodes[1].policy = Some(Digest([0x0d; 32]));
     let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
-    let wanted = "Settings\n  n2 has different settings (policy 0d0d0d0d0d0d, but 0c0c0c0c0c0c is in force)";
+    let wanted =
+        "Settings\n  n2 has different settings (policy 0d0d0d0d0d0d, but 0c0c0c0c0c0c is in force)";
     assert!(text.contains(wanted), "{text}");
 }
 
 #[test]
 fn output_has_colours_only_on_a_terminal() {
-    let answer_with = |colour| answer(&OperatorResponse::Status(Box::new(status())), Style { width: 110, colour });
+    let answer_with = |colour| {
+        answer(
+            &OperatorResponse::Status(Box::new(status())),
+            Style { width: 110, colour },
+        )
+    };
     assert!(answer_with(Colour::Ansi).contains("\u{1b}["));
-    assert!(!answer_with(Colour::Plain).contains('\u{1b}'), "a rack's name steers the terminal");
+    assert!(
+        !answer_with(Colour::Plain).contains('\u{1b}'),
+        "a rack's name steers the terminal"
+    );
 }
 
 fn status() -> StatusView {
@@ -213,7 +258,10 @@ fn status() -> StatusView {
         partitions_led: 4,
         replicas: 12,
         trouble: None,
-        observations: seen.into_iter().map(|(node, seen)| (NodeId(node), seen)).collect(),
+        observations: seen
+            .into_iter()
+            .map(|(node, seen)| (NodeId(node), seen))
+            .collect(),
         failed_log_dirs: Some(0),
         detection: None,
     };
@@ -235,7 +283,14 @@ fn status() -> StatusView {
         brokers: vec![
             broker(1, "r1", vec![(1, dead), (2, dead)]),
             broker(2, "r2\u{1b}[31m", vec![(1, green), (2, green)]),
-            broker(3, "r3", vec![(1, green), (2, seen(Reachability::Late, MetadataLagState::Lagging(2)))]),
+            broker(
+                3,
+                "r3",
+                vec![
+                    (1, green),
+                    (2, seen(Reachability::Late, MetadataLagState::Lagging(2))),
+                ],
+            ),
         ],
         incidents: vec![IncidentView {
             id: IncidentId(4),
@@ -248,9 +303,17 @@ fn status() -> StatusView {
             lost_replicas: 0,
             open_requests: Vec::new(),
         }],
-        plans: vec![PlanSummary { digest: PLAN, incident: IncidentId(4), state: PlanState::InFlight }],
+        plans: vec![PlanSummary {
+            digest: PLAN,
+            incident: IncidentId(4),
+            state: PlanState::InFlight,
+        }],
         alerts: vec![alert()],
-        audit: AuditHead { index: RecordIndex(12), hash: None, at: LogTime(127_041) },
+        audit: AuditHead {
+            index: RecordIndex(12),
+            hash: None,
+            at: LogTime(127_041),
+        },
         missing: BTreeSet::from([MissingData::Report(NodeId(3)), MissingData::LogEnds(b(1))]),
         ..StatusView::empty()
     }

@@ -38,10 +38,19 @@ struct OpenIncident<'a> {
     decided: Option<(RecordIndex, &'a Record)>,
 }
 
-/// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other records follow.
-pub(super) fn explain(at: u64, records: &[(RecordIndex, Record)], read: ReadFrom, reply: &mut ExplanationDraft) {
+/// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other
+/// records follow.
+pub(super) fn explain(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    read: ReadFrom,
+    reply: &mut ExplanationDraft,
+) {
     let then = state_at(at, records);
-    let minute = format!("In the minute from {} UTC", utc_text(at).trim_end_matches(".000"));
+    let minute = format!(
+        "In the minute from {} UTC",
+        utc_text(at).trim_end_matches(".000")
+    );
     let partial = read.first_if_partial();
     explain_alerts(at, records, reply);
     if then.incidents.is_empty() {
@@ -58,7 +67,8 @@ pub(super) fn explain(at: u64, records: &[(RecordIndex, Record)], read: ReadFrom
     if let Some(first) = partial {
         // Older records may contain an incident or a pause that was still in force.
         reply.add_line(format!(
-            "  records before {first} were not read: an older pause, mode or incident may also have been in force"
+            "  records before {first} were not read: an older pause, mode or incident may also \
+             have been in force"
         ));
     }
     explain_still_held(at, records, &then.names, reply);
@@ -73,11 +83,15 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
         _ => None,
     };
     let mut sent: BTreeMap<String, (RecordIndex, u64, Notification)> = BTreeMap::new();
-    let minute = records.iter().filter(|(_, record)| (at..at.saturating_add(MINUTE_MS)).contains(&record.wall_ms));
+    let minute = records
+        .iter()
+        .filter(|(_, record)| (at..at.saturating_add(MINUTE_MS)).contains(&record.wall_ms));
     for (index, record) in minute {
         // The most urgent text is the one that people have received.
         if let Some(alert) = urgent(record)
-            && sent.get(&alert.key).is_none_or(|(_, _, known)| known.level < alert.level)
+            && sent
+                .get(&alert.key)
+                .is_none_or(|(_, _, known)| known.level < alert.level)
         {
             sent.insert(alert.key.clone(), (*index, record.wall_ms, alert));
         }
@@ -86,12 +100,18 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
     sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
     for (index, sent_at, alert) in sent {
         let ends = |record: &Record| match &record.body {
-            Body::Alert { alert: later } => later.key == alert.key && later.level == AlertLevel::Information,
+            Body::Alert { alert: later } => {
+                later.key == alert.key && later.level == AlertLevel::Information
+            }
             Body::AlertEnded { key } => *key == alert.key,
             _ => false,
         };
-        let end = records.iter().find(|(later, record)| index < *later && ends(record));
-        let end = end.map_or("not over yet".to_owned(), |(_, end)| format!("over since {} UTC", utc_text(end.wall_ms)));
+        let end = records
+            .iter()
+            .find(|(later, record)| index < *later && ends(record));
+        let end = end.map_or("not over yet".to_owned(), |(_, end)| {
+            format!("over since {} UTC", utc_text(end.wall_ms))
+        });
         // The record may only update an alert that people have received before.
         let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
         let versions = earlier.filter_map(|(_, record)| match &record.body {
@@ -101,15 +121,26 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
             Body::AlertEnded { key } if *key == alert.key => Some(None),
             _ => None,
         });
-        let sent_at = versions.map_while(|same_level| same_level).last().unwrap_or(sent_at);
+        let sent_at = versions
+            .map_while(|same_level| same_level)
+            .last()
+            .unwrap_or(sent_at);
         let (level, sent_at) = (level_name(alert.level), utc_text(sent_at));
-        reply.add_cited(index, format!("{level} at {sent_at} UTC, {end}: {}", escape(&alert.title)));
+        reply.add_cited(
+            index,
+            format!("{level} at {sent_at} UTC, {end}: {}", escape(&alert.title)),
+        );
     }
 }
 
-/// Returns the state at the end of the minute that begins at `at`, with the incidents that were open in this minute.
+/// Returns the state at the end of the minute that begins at `at`, with the incidents that were
+/// open in this minute.
 fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
-    let until = || records.iter().take_while(|(_, record)| record.wall_ms < at.saturating_add(MINUTE_MS));
+    let until = || {
+        records
+            .iter()
+            .take_while(|(_, record)| record.wall_ms < at.saturating_add(MINUTE_MS))
+    };
     let mut then = StateAtTime {
         names: TopicNames::from_records(until().map(|(_, record)| record)),
         last_record: until().last(),
@@ -131,15 +162,26 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
             then.pause_files.remove(node);
         }
         Body::PolicyChanged { settings } => {
-            then.mode = settings.get("mode").map(|mode| (index, mode.trim_matches('"').to_owned()));
+            then.mode = settings
+                .get("mode")
+                .map(|mode| (index, mode.trim_matches('"').to_owned()));
         }
         Body::IncidentOpened(_) => {
             let incident = record.incident.unwrap_or(IncidentId(index.0));
-            then.incidents.insert(incident, OpenIncident { finding: (index, record), decided: None });
+            then.incidents.insert(
+                incident,
+                OpenIncident {
+                    finding: (index, record),
+                    decided: None,
+                },
+            );
         }
         // That the broker starts again does not explain the incident.
         Body::IncidentReclassified { to, .. } if to.kind != FindingKind::BrokerRecovering => {
-            if let Some(open) = record.incident.and_then(|incident| then.incidents.get_mut(&incident)) {
+            if let Some(open) = record
+                .incident
+                .and_then(|incident| then.incidents.get_mut(&incident))
+            {
                 open.finding = (index, record);
             }
         }
@@ -149,9 +191,15 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
             }
         }
         Body::Decided(_) => {
-            if let Some(open) = record.incident.and_then(|incident| then.incidents.get_mut(&incident)) {
-                // After a plan, Tanist often finds nothing more to do. The plan is the better answer.
-                let has_acted = open.decided.is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
+            if let Some(open) = record
+                .incident
+                .and_then(|incident| then.incidents.get_mut(&incident))
+            {
+                // After a plan, Tanist often finds nothing more to do. The plan is the better
+                // answer.
+                let has_acted = open
+                    .decided
+                    .is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
                 if !has_acted || is_plan_sent(record) {
                     open.decided = Some((index, record));
                 }
@@ -171,7 +219,14 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
         && let Body::Paused { by, reason, .. } = &record.body
     {
         let since = utc_text(record.wall_ms);
-        reply.add_cited(index, format!("  {} had paused Tanist since {since}: {}", escape(&by.0), quoted(reason)));
+        reply.add_cited(
+            index,
+            format!(
+                "  {} had paused Tanist since {since}: {}",
+                escape(&by.0),
+                quoted(reason)
+            ),
+        );
     }
     for (node, (index, file)) in &then.pause_files {
         reply.add_cited(*index, format!("  {}", sentences::pause_file(*node, *file)));
@@ -199,75 +254,126 @@ fn explain_open_incident(
         _ => None,
     });
     let Some((index, decided_at, decision)) = decision else {
-        reply.add_line(format!("{minute}, Tanist had not decided yet about {incident}"));
+        reply.add_line(format!(
+            "{minute}, Tanist had not decided yet about {incident}"
+        ));
         return explain_finding(open.finding.0, open.finding.1, reply);
     };
     let no_action = format!("Tanist did not act on {incident}");
     let did = match &decision.verdict {
         DecidedAction::Act { .. } => format!("Tanist acted on {incident}"),
         DecidedAction::WouldAct => format!("{no_action}, because the mode was observe"),
-        DecidedAction::AwaitApproval { .. } => format!("{no_action}, because its plan waited for approval"),
-        DecidedAction::DoNothing(Inaction::Held(_)) => format!("{no_action}, because the guard stopped its plan"),
-        DecidedAction::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names).plain()),
+        DecidedAction::AwaitApproval { .. } => {
+            format!("{no_action}, because its plan waited for approval")
+        }
+        DecidedAction::DoNothing(Inaction::Held(_)) => {
+            format!("{no_action}, because the guard stopped its plan")
+        }
+        DecidedAction::DoNothing(why) => {
+            format!("{no_action}: {}", sentences::inaction(why, names).plain())
+        }
     };
-    reply.add_line(format!("{minute}, {did} (record {index} from {})", utc_text(decided_at)));
+    reply.add_line(format!(
+        "{minute}, {did} (record {index} from {})",
+        utc_text(decided_at)
+    ));
     reply.cite(index);
     if let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict {
         for one in objections {
-            reply.add_line(format!("    {}: {}", one.name(), sentences::objection(one, names)));
+            reply.add_line(format!(
+                "    {}: {}",
+                one.name(),
+                sentences::objection(one, names)
+            ));
         }
     }
     explain_finding(open.finding.0, open.finding.1, reply);
 }
 
 fn explain_finding(index: RecordIndex, record: &Record, reply: &mut ExplanationDraft) {
-    if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } = &record.body {
+    if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } =
+        &record.body
+    {
         reply.add_cited(index, format!("  {}", sentences::finding(finding)));
     }
 }
 
 /// Lists the records of the minute that the answer does not contain yet.
-fn explain_other_records(at: u64, records: &[(RecordIndex, Record)], names: &TopicNames, reply: &mut ExplanationDraft) {
+fn explain_other_records(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    names: &TopicNames,
+    reply: &mut ExplanationDraft,
+) {
     let minute = at..at.saturating_add(MINUTE_MS);
-    let own: Vec<&(RecordIndex, Record)> =
-        records.iter().filter(|(_, record)| minute.contains(&record.wall_ms)).collect();
+    let own: Vec<&(RecordIndex, Record)> = records
+        .iter()
+        .filter(|(_, record)| minute.contains(&record.wall_ms))
+        .collect();
     if own.is_empty() {
         reply.add_line("  Tanist recorded nothing in this minute");
     }
     for (index, record) in own {
         if !reply.cites.contains(index) {
-            reply.add_cited(*index, text!("  {} {}", utc_text(record.wall_ms), summary(record, names)));
+            reply.add_cited(
+                *index,
+                text!("  {} {}", utc_text(record.wall_ms), summary(record, names)),
+            );
         }
     }
 }
 
-/// Adds repeated reasons for doing nothing that were recorded later but already applied at the time.
-fn explain_still_held(at: u64, records: &[(RecordIndex, Record)], names: &TopicNames, reply: &mut ExplanationDraft) {
+/// Adds repeated reasons for doing nothing that were recorded later but already applied at the
+/// time.
+fn explain_still_held(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    names: &TopicNames,
+    reply: &mut ExplanationDraft,
+) {
     for (index, record) in records.iter().filter(|(_, record)| at < record.wall_ms) {
-        let Body::InactionRepeated { why, duration, .. } = &record.body else { continue };
-        let from = record.wall_ms.saturating_sub(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        let Body::InactionRepeated { why, duration, .. } = &record.body else {
+            continue;
+        };
+        let from = record
+            .wall_ms
+            .saturating_sub(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
         if from <= at && !reply.cites.contains(index) {
-            let incident = record.incident.map(|incident_id| format!(" on {incident_id}")).unwrap_or_default();
+            let incident = record
+                .incident
+                .map(|incident_id| format!(" on {incident_id}"))
+                .unwrap_or_default();
             let why = if let Inaction::Held(objections) = why {
                 join_commas(objections.iter().map(Objection::name))
             } else {
                 sentences::inaction(why, names).plain()
             };
             let (from, to) = (utc_text(from), utc_text(record.wall_ms));
-            reply.add_cited(*index, format!("  Tanist did not act{incident} from {from} to {to}: {why}"));
+            reply.add_cited(
+                *index,
+                format!("  Tanist did not act{incident} from {from} to {to}: {why}"),
+            );
         }
     }
 }
 
 /// Names the records before and after the time.
 fn explain_gap(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
-    let Some((last, before)) = then.last_record else { return };
+    let Some((last, before)) = then.last_record else {
+        return;
+    };
     reply.cite(*last);
     match then.next_record {
-        None => reply.add_line(format!("  record {last} from {} is the last one", utc_text(before.wall_ms))),
+        None => reply.add_line(format!(
+            "  record {last} from {} is the last one",
+            utc_text(before.wall_ms)
+        )),
         Some((_, after)) => {
             let gap = Duration::from_millis(after.wall_ms.saturating_sub(before.wall_ms));
-            reply.add_line(format!("  after record {last}, Tanist wrote nothing for {}", duration_text(gap)));
+            reply.add_line(format!(
+                "  after record {last}, Tanist wrote nothing for {}",
+                duration_text(gap)
+            ));
         }
     }
 }

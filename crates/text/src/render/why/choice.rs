@@ -3,7 +3,9 @@
 use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
 use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, Score};
-use tanist_model::record::{Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus,
+};
 
 use super::super::formatting::{TopicNames, escape, utc_seconds, utc_text};
 use super::super::history::decision_text;
@@ -28,17 +30,23 @@ pub(super) fn explain(
     records: &[(RecordIndex, Record)],
     reply: &mut ExplanationDraft,
 ) {
-    let all: Vec<RecordedChoice<'_>> =
-        records.iter().rev().filter_map(|(index, record)| find_choice(*index, record, asked)).collect();
+    let all: Vec<RecordedChoice<'_>> = records
+        .iter()
+        .rev()
+        .filter_map(|(index, record)| find_choice(*index, record, asked))
+        .collect();
     let of_incident = |recorded: &&RecordedChoice<'_>| {
-        question.incident.is_none_or(|incident| recorded.record.incident == Some(incident))
+        question
+            .incident
+            .is_none_or(|incident| recorded.record.incident == Some(incident))
     };
     let matching = |recorded: &&RecordedChoice<'_>| {
         of_incident(recorded)
             && match (question.broker, question.negated) {
                 (Some(broker), Negated::No) => recorded.choice.chosen == Some(broker),
                 (Some(broker), Negated::Yes) => {
-                    recorded.choice.chosen != Some(broker) && candidate(recorded.choice, broker).is_some()
+                    recorded.choice.chosen != Some(broker)
+                        && candidate(recorded.choice, broker).is_some()
                 }
                 (None, _) => true,
             }
@@ -49,22 +57,32 @@ pub(super) fn explain(
     explain_decision(newest, asked, records, reply);
     match (question.broker, question.negated) {
         (Some(broker), Negated::Yes) => reply.add_line(passed_over_text(newest.choice, broker)),
-        _ => reply.add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
+        _ => reply
+            .add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
     }
     let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
-    choice_lines(newest.choice, &names).into_iter().for_each(|line| reply.add_detail(line));
+    choice_lines(newest.choice, &names)
+        .into_iter()
+        .for_each(|line| reply.add_detail(line));
     let older = all.iter().filter(matching).count().saturating_sub(1);
     if 0 < older {
         reply.add_detail(format!(
-            "older decisions about this partition: {older} (add an incident or a time to the question)"
+            "older decisions about this partition: {older} (add an incident or a time to the \
+             question)"
         ));
     }
 }
 
 /// Explains the newest decision that considered a broker and chose another one.
-pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+pub(super) fn explain_passed_over(
+    broker: BrokerId,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
     let newest = records.iter().rev().find_map(|(index, record)| {
-        let Body::Decided(decision) = &record.body else { return None };
+        let Body::Decided(decision) = &record.body else {
+            return None;
+        };
         let passed: Vec<&LeaderChoice> = decision
             .plan
             .iter()
@@ -74,24 +92,58 @@ pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Rec
         (!passed.is_empty()).then_some((index, record, decision, passed))
     });
     let Some((index, record, decision, passed)) = newest else {
-        return reply.add_line(format!("no record shows that {broker} was a candidate and was not chosen"));
+        return reply.add_line(format!(
+            "no record shows that {broker} was a candidate and was not chosen"
+        ));
     };
     let names = TopicNames::from_topology(&decision.snapshot.topology);
-    let incident = record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
-    reply.add_cited(*index, text!("{} UTC{incident}: {}", utc_text(record.wall_ms), decision_text(decision, &names)));
+    let incident = record
+        .incident
+        .map(|incident_id| format!(" in {incident_id}"))
+        .unwrap_or_default();
+    reply.add_cited(
+        *index,
+        text!(
+            "{} UTC{incident}: {}",
+            utc_text(record.wall_ms),
+            decision_text(decision, &names)
+        ),
+    );
     for choice in passed {
-        reply.add_line(format!("  {}: {}", names.partitions(&choice.partitions), passed_over_text(choice, broker)));
+        reply.add_line(format!(
+            "  {}: {}",
+            names.partitions(&choice.partitions),
+            passed_over_text(choice, broker)
+        ));
     }
 }
 
-/// Finds the choice for a partition in a record. The topic name is resolved with the metadata of the same record.
-fn find_choice<'a>(index: RecordIndex, record: &'a Record, asked: &NamedPartition) -> Option<RecordedChoice<'a>> {
-    let Body::Decided(decision) = &record.body else { return None };
+/// Finds the choice for a partition in a record. The topic name is resolved with the metadata of
+/// the same record.
+fn find_choice<'a>(
+    index: RecordIndex,
+    record: &'a Record,
+    asked: &NamedPartition,
+) -> Option<RecordedChoice<'a>> {
+    let Body::Decided(decision) = &record.body else {
+        return None;
+    };
     let ids = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
     decision.plan.as_ref()?.choices.iter().find_map(|choice| {
-        let wanted = ids.iter().map(|topic| PartitionId { topic: *topic, number: asked.number });
-        let partition = wanted.into_iter().find(|partition| choice.partitions.contains(partition))?;
-        Some(RecordedChoice { index, record, decision, choice, partition })
+        let wanted = ids.iter().map(|topic| PartitionId {
+            topic: *topic,
+            number: asked.number,
+        });
+        let partition = wanted
+            .into_iter()
+            .find(|partition| choice.partitions.contains(partition))?;
+        Some(RecordedChoice {
+            index,
+            record,
+            decision,
+            choice,
+            partition,
+        })
     })
 }
 
@@ -105,10 +157,23 @@ fn explain_no_match(
     let Some(newest) = all.first() else {
         return reply.add_line(format!("no record is about the leader of {name}"));
     };
-    let leads = newest.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
-    let asked = question.broker.map(|broker| broker.to_string()).unwrap_or_default();
-    let did = if question.negated == Negated::Yes { "rejected" } else { "chose" };
-    reply.add_line(format!("no record {did} {asked} for {name}; record {} chose {leads}", newest.index));
+    let leads = newest
+        .choice
+        .chosen
+        .map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
+    let asked = question
+        .broker
+        .map(|broker| broker.to_string())
+        .unwrap_or_default();
+    let did = if question.negated == Negated::Yes {
+        "rejected"
+    } else {
+        "chose"
+    };
+    reply.add_line(format!(
+        "no record {did} {asked} for {name}; record {} chose {leads}",
+        newest.index
+    ));
     reply.cite(newest.index);
 }
 
@@ -120,33 +185,50 @@ fn explain_decision(
     reply: &mut ExplanationDraft,
 ) {
     let name = escape(&asked.to_string());
-    let leads = one.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
-    let incident = one.record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
+    let leads = one
+        .choice
+        .chosen
+        .map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
+    let incident = one
+        .record
+        .incident
+        .map(|incident_id| format!(" in {incident_id}"))
+        .unwrap_or_default();
     let outcome = outcome_of(one, records);
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
-        DecidedAction::Act { .. } => match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
-            None => (chosen, ""),
-            Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
-            Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
-            Some(_) => (chosen, ", but did not become leader"),
-        },
+        DecidedAction::Act { .. } => {
+            match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
+                None => (chosen, ""),
+                Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
+                Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
+                Some(_) => (chosen, ", but did not become leader"),
+            }
+        }
         DecidedAction::WouldAct => ("would have become", ", but the mode was observe"),
         DecidedAction::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
         DecidedAction::DoNothing(_) => (chosen, ", but the plan was stopped"),
     };
     let at = utc_seconds(one.record.wall_ms);
-    reply.add_cited(one.index, format!("{leads} {verb} leader of {name}{incident} at {at} UTC{but}"));
+    reply.add_cited(
+        one.index,
+        format!("{leads} {verb} leader of {name}{incident} at {at} UTC{but}"),
+    );
     if let Some(finding) = &one.decision.finding {
         reply.add_line(format!("  {}", sentences::finding(finding)));
         reply.add_detail(format!("    {}", sentences::evidence(finding)));
     }
     let names = TopicNames::from_topology(&one.decision.snapshot.topology);
     if let Some(ruling) = &one.decision.ruling {
-        ruling_lines(ruling, &names).into_iter().for_each(|line| reply.add_detail(format!("  {line}")));
+        ruling_lines(ruling, &names)
+            .into_iter()
+            .for_each(|line| reply.add_detail(format!("  {line}")));
     }
     if let Some((index, outcome)) = outcome {
-        reply.add_detail(format!("  Result: {} (record {index})", sentences::outcome(outcome.status)));
+        reply.add_detail(format!(
+            "  Result: {} (record {index})",
+            sentences::outcome(outcome.status)
+        ));
         reply.cite(index);
     }
 }
@@ -155,10 +237,13 @@ fn outcome_of<'a>(
     one: &RecordedChoice<'_>,
     records: &'a [(RecordIndex, Record)],
 ) -> Option<(RecordIndex, &'a Outcome)> {
-    let mut later =
-        records.iter().filter(|(index, record)| one.index < *index && record.incident == one.record.incident);
+    let mut later = records
+        .iter()
+        .filter(|(index, record)| one.index < *index && record.incident == one.record.incident);
     later.find_map(|(index, record)| match &record.body {
-        Body::Outcome(outcome) if Some(outcome.plan) == one.decision.plan_digest => Some((*index, outcome)),
+        Body::Outcome(outcome) if Some(outcome.plan) == one.decision.plan_digest => {
+            Some((*index, outcome))
+        }
         _ => None,
     })
 }
@@ -166,13 +251,18 @@ fn outcome_of<'a>(
 /// Returns whether Kafka has refused a step for this partition.
 fn is_refused(one: &RecordedChoice<'_>, outcome: &Outcome) -> bool {
     outcome.steps.iter().any(|step| match &step.status {
-        StepStatus::Done { refused, .. } => refused.iter().any(|(_, set)| set.contains(&one.partition)),
+        StepStatus::Done { refused, .. } => {
+            refused.iter().any(|(_, set)| set.contains(&one.partition))
+        }
         _ => false,
     })
 }
 
 fn candidate(choice: &LeaderChoice, broker: BrokerId) -> Option<&Candidate> {
-    choice.candidates.iter().find(|candidate| candidate.broker == broker)
+    choice
+        .candidates
+        .iter()
+        .find(|candidate| candidate.broker == broker)
 }
 
 fn score_of(choice: &LeaderChoice, broker: BrokerId) -> Option<Score> {
@@ -187,16 +277,17 @@ fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
     let chosen = one.choice.chosen?;
     match &one.decision.plan.as_ref()?.origin {
         Origin::Finding { .. } | Origin::Isolation { .. } => None,
-        Origin::Failback { incident: of, .. } => {
-            Some(format!("{chosen} is first in the replica order from before {of}, which Tanist restored"))
-        }
+        Origin::Failback { incident: of, .. } => Some(format!(
+            "{chosen} is first in the replica order from before {of}, which Tanist restored"
+        )),
         Origin::Undo { incident: of, by } => Some(format!(
             "{chosen} is first in the replica order from before {of}, which Tanist restored for {}",
             escape(by.name())
         )),
-        Origin::Change { change, by, .. } => {
-            Some(format!("{chosen} is first in the replica order of {change}, which {} requested", escape(by.name())))
-        }
+        Origin::Change { change, by, .. } => Some(format!(
+            "{chosen} is first in the replica order of {change}, which {} requested",
+            escape(by.name())
+        )),
     }
 }
 
@@ -205,8 +296,18 @@ pub(in crate::render) fn winner_text(choice: &LeaderChoice) -> String {
     let Some(chosen) = choice.chosen else {
         return "no replica was eligible to lead the partition".to_owned();
     };
-    let others = choice.candidates.iter().filter(|other| other.broker != chosen);
-    let next = others.filter_map(|other| Some((score_of(choice, other.broker)?.key(other.broker), other.broker))).min();
+    let others = choice
+        .candidates
+        .iter()
+        .filter(|other| other.broker != chosen);
+    let next = others
+        .filter_map(|other| {
+            Some((
+                score_of(choice, other.broker)?.key(other.broker),
+                other.broker,
+            ))
+        })
+        .min();
     match next {
         None => format!("{chosen} was the only eligible replica"),
         Some((_, next)) => comparison_text(choice, chosen, next),
@@ -218,7 +319,10 @@ pub(in crate::render) fn passed_over_text(choice: &LeaderChoice, broker: BrokerI
     match candidate(choice, broker).map(|candidate| &candidate.result) {
         None => format!("{broker} has no replica of the partition"),
         Some(CandidateResult::Ineligible(why)) => {
-            format!("{broker} was not eligible, because {}", sentences::ineligible(*why))
+            format!(
+                "{broker} was not eligible, because {}",
+                sentences::ineligible(*why)
+            )
         }
         Some(CandidateResult::Score(_)) => match choice.chosen {
             Some(chosen) => comparison_text(choice, chosen, broker),
@@ -236,28 +340,52 @@ fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> 
         return format!("the settings prefer {better} to {worse} (score.promotion)");
     }
     if one.shares_failed_rack != other.shares_failed_rack {
-        return format!("{better} is better than {worse}, which is in the rack of the failed broker");
+        return format!(
+            "{better} is better than {worse}, which is in the rack of the failed broker"
+        );
     }
     if one.weighted_permille != other.weighted_permille {
         let parts = [
             ("lag", one.lag_permille, other.lag_permille),
-            ("lag in bytes", one.lag_bytes_permille, other.lag_bytes_permille),
-            ("lag in time", one.lag_time_permille, other.lag_time_permille),
+            (
+                "lag in bytes",
+                one.lag_bytes_permille,
+                other.lag_bytes_permille,
+            ),
+            (
+                "lag in time",
+                one.lag_time_permille,
+                other.lag_time_permille,
+            ),
             ("rack", one.rack_permille, other.rack_permille),
             ("load", one.load_permille, other.load_permille),
-            ("load in bytes", one.bytes_in_permille, other.bytes_in_permille),
-            ("load as coordinator", one.internal_partitions_permille, other.internal_partitions_permille),
+            (
+                "load in bytes",
+                one.bytes_in_permille,
+                other.bytes_in_permille,
+            ),
+            (
+                "load as coordinator",
+                one.internal_partitions_permille,
+                other.internal_partitions_permille,
+            ),
             ("health", one.health_permille, other.health_permille),
         ];
         let differ = parts.iter().filter(|(_, one, other)| one != other);
-        let differ =
-            differ.map(|(part, one, other)| format!("{part} {one} against {other}")).collect::<Vec<_>>().join(", ");
+        let differ = differ
+            .map(|(part, one, other)| format!("{part} {one} against {other}"))
+            .collect::<Vec<_>>()
+            .join(", ");
         let (one, other) = (one.weighted_permille, other.weighted_permille);
-        return format!("{better} has a better score than {worse}: {one} against {other} ({differ}; lower is better)");
+        return format!(
+            "{better} has a better score than {worse}: {one} against {other} ({differ}; lower is \
+             better)"
+        );
     }
     if one.position != other.position {
         return format!(
-            "{better} and {worse} have the same score, and {better} comes first in the original replica order"
+            "{better} and {worse} have the same score, and {better} comes first in the original \
+             replica order"
         );
     }
     format!("{better} and {worse} are equal, and the lower ID wins")

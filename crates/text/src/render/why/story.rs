@@ -1,4 +1,5 @@
-//! Tells an incident or a change in a few lines: what happened, its effect, start and end, and what to do.
+//! Tells an incident or a change in a few lines: what happened, its effect, start and end, and what
+//! to do.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,22 +11,40 @@ use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failure
 use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::why_stopped;
-use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds};
+use super::super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds,
+};
 use super::super::incident::{kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
 use super::super::review::{hold_reason, review_lines};
 use super::super::sentences;
 use crate::{Text, actions, text};
 
-/// Returns the story of an incident or a change, or nothing if no record belongs to it. The first line is enough for a
-/// list.
-pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_timeout: Duration) -> Vec<Text> {
-    let own: Vec<&Record> =
-        records.iter().filter(|(_, record)| record.incident == Some(id)).map(|(_, record)| record).collect();
+/// Returns the story of an incident or a change, or nothing if no record belongs to it. The first
+/// line is enough for a list.
+pub(super) fn story(
+    id: IncidentId,
+    records: &[(RecordIndex, Record)],
+    session_timeout: Duration,
+) -> Vec<Text> {
+    let own: Vec<&Record> = records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(id))
+        .map(|(_, record)| record)
+        .collect();
     let requested = own.iter().find_map(|record| match &record.body {
-        Body::Change(ChangeRecord::Requested { plan, by, by_assistant, .. }) => {
+        Body::Change(ChangeRecord::Requested {
+            plan,
+            by,
+            by_assistant,
+            ..
+        }) => {
             let by = escape(by.name());
-            let by = if *by_assistant { format!("an assistant for {by}") } else { by };
+            let by = if *by_assistant {
+                format!("an assistant for {by}")
+            } else {
+                by
+            };
             Some((record.wall_ms, plan.as_ref(), by))
         }
         _ => None,
@@ -40,24 +59,51 @@ fn time(wall_ms: u64) -> String {
     format!("{} UTC", utc_seconds(wall_ms))
 }
 
-fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&Record]) -> Vec<Text> {
+fn change_story(
+    id: IncidentId,
+    at: u64,
+    plan: &ChangePlan,
+    by: String,
+    own: &[&Record],
+) -> Vec<Text> {
     let id = ChangeId(id);
-    let mut lines = vec![text!("{id}, requested by {by} at {}: {}", time(at), request_text(&plan.request))];
+    let mut lines = vec![text!(
+        "{id}, requested by {by} at {}: {}",
+        time(at),
+        request_text(&plan.request)
+    )];
     let mut approved = BTreeSet::new();
     let mut end = None;
     for record in own {
         match &record.body {
-            Body::Change(ChangeRecord::Requested { reason: Some(reason), .. }) => {
+            Body::Change(ChangeRecord::Requested {
+                reason: Some(reason),
+                ..
+            }) => {
                 lines.push(text!("  reason: {}", quoted(reason.text())));
             }
-            Body::Review(review) => lines.extend(review_lines(review).iter().map(|line| text!("  {line}"))),
-            Body::Change(ChangeRecord::Approved { by, against_rule, .. }) => {
-                let against = if *against_rule { " (against the language model's objection)" } else { "" };
+            Body::Review(review) => {
+                lines.extend(review_lines(review).iter().map(|line| text!("  {line}")))
+            }
+            Body::Change(ChangeRecord::Approved {
+                by, against_rule, ..
+            }) => {
+                let against = if *against_rule {
+                    " (against the language model's objection)"
+                } else {
+                    ""
+                };
                 approved.insert(escape(&by.0) + against);
             }
             Body::Change(ChangeRecord::StatusChanged { status, .. }) => {
-                if let ChangeStatus::AwaitingApproval { doubt: Some(why), .. } = status {
-                    lines.push(text!("  it had to wait for a person, because {}", hold_reason(*why)));
+                if let ChangeStatus::AwaitingApproval {
+                    doubt: Some(why), ..
+                } = status
+                {
+                    lines.push(text!(
+                        "  it had to wait for a person, because {}",
+                        hold_reason(*why)
+                    ));
                 }
                 end = Some((record.wall_ms, status));
             }
@@ -70,11 +116,23 @@ fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&
     lines.push(match end {
         Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
         Some((at, ChangeStatus::Rejected { by, reason })) => {
-            text!("  rejected by {} at {}: {}", escape(&by.0), time(at), quoted(reason))
+            text!(
+                "  rejected by {} at {}: {}",
+                escape(&by.0),
+                time(at),
+                quoted(reason)
+            )
         }
-        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".into(),
-        Some((_, ChangeStatus::Paused { by, reason })) => text!("  paused by {}: {}", escape(&by.0), quoted(reason)),
-        Some((at, ChangeStatus::Expired)) => text!("  expired at {}, because too few people approved it", time(at)),
+        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => {
+            "  not ended yet".into()
+        }
+        Some((_, ChangeStatus::Paused { by, reason })) => {
+            text!("  paused by {}: {}", escape(&by.0), quoted(reason))
+        }
+        Some((at, ChangeStatus::Expired)) => text!(
+            "  expired at {}, because too few people approved it",
+            time(at)
+        ),
         Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
     });
     lines.push(text!("  all about it: {}", actions::show_change(id)));
@@ -84,19 +142,37 @@ fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&
 fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
-    let Some(own) = failures_in(own).next_back() else { return Vec::new() };
+    let Some(own) = failures_in(own).next_back() else {
+        return Vec::new();
+    };
     let opened = own.iter().find_map(|record| match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) => Some((record.wall_ms, finding)),
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
+            Some((record.wall_ms, finding))
+        }
         _ => None,
     });
-    let Some((opened_ms, first)) = opened else { return Vec::new() };
-    let last = own.iter().rev().find_map(|record| finding_of(&record.body)).unwrap_or(first);
-    let began = opened_ms.saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
+    let Some((opened_ms, first)) = opened else {
+        return Vec::new();
+    };
+    let last = own
+        .iter()
+        .rev()
+        .find_map(|record| finding_of(&record.body))
+        .unwrap_or(first);
+    let began = opened_ms
+        .saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
     let report = IncidentReport::from_records(own, session_timeout);
     let kind = report.as_ref().map_or(last.kind, |report| report.kind);
-    let mut lines = vec![text!("{id}, since {}: {}", time(began), sentences::problem(kind, last.broker))];
+    let mut lines = vec![text!(
+        "{id}, since {}: {}",
+        time(began),
+        sentences::problem(kind, last.broker)
+    )];
     if 1 < failures {
-        lines.push(text!("  this is its last failure of {failures}: {}", actions::more_details(&format!("why {id}"))));
+        lines.push(text!(
+            "  this is its last failure of {failures}: {}",
+            actions::more_details(&format!("why {id}"))
+        ));
     }
     let response = report.as_ref().map(|report| &report.response);
     lines.extend(impact(first, response).map(|impact| text!("  impact: {impact}")));
@@ -110,7 +186,10 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
             lines.push(text!("  Tanist: {}", response_text(report)));
         }
         if report.kafka_alone.is_some() {
-            lines.push(text!("  Kafka alone: {}", kafka_alone_with_source(report.kafka_alone)));
+            lines.push(text!(
+                "  Kafka alone: {}",
+                kafka_alone_with_source(report.kafka_alone)
+            ));
         }
     }
     let closed = own.iter().rev().find_map(|record| match &record.body {
@@ -118,16 +197,28 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         _ => None,
     });
     if let Some((at, resolution)) = closed {
-        lines.push(text!("  ended at {}: {}", time(at), sentences::resolution(resolution)));
+        lines.push(text!(
+            "  ended at {}: {}",
+            time(at),
+            sentences::resolution(resolution)
+        ));
         return lines;
     }
     let decision = own.iter().rev().find_map(|record| match &record.body {
         Body::Decided(decision) => Some(decision.as_ref()),
         _ => None,
     });
-    lines.extend(decision.and_then(|decision| now(decision, &names)).map(|now| text!("  now: {}", now)));
+    lines.extend(
+        decision
+            .and_then(|decision| now(decision, &names))
+            .map(|now| text!("  now: {}", now)),
+    );
     // The records do not show whether the broker answers at this moment.
-    lines.push(text!("  not ended yet; to see how {} is now: {}", last.broker, actions::status()));
+    lines.push(text!(
+        "  not ended yet; to see how {} is now: {}",
+        last.broker,
+        actions::status()
+    ));
     lines
 }
 
@@ -138,12 +229,16 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
     }
     if first.partitions_led == 0 {
         return (first.kind.needs_failover()).then(|| {
-            "it led no partitions, so only writes with acks=all waited for it, until it left the ISR".to_owned()
+            "it led no partitions, so only writes with acks=all waited for it, until it left the \
+             ISR"
+            .to_owned()
         });
     }
     let led = count_text(first.partitions_led, "partition");
     Some(match response {
-        Some(IncidentResponse::MovedLeadership { after: Some(after), .. }) => {
+        Some(IncidentResponse::MovedLeadership {
+            after: Some(after), ..
+        }) => {
             format!("{led} had no working leader for {}", duration_text(*after))
         }
         Some(IncidentResponse::MovedLeadership { after: None, .. }) => {
@@ -159,7 +254,10 @@ fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
         DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
         DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
-        DecidedAction::AwaitApproval { .. } => Some(text!("a plan waits for approval: {}", actions::list_plans())),
+        DecidedAction::AwaitApproval { .. } => Some(text!(
+            "a plan waits for approval: {}",
+            actions::list_plans()
+        )),
         DecidedAction::Act { .. } => None,
     }
 }

@@ -30,7 +30,8 @@ pub(super) struct FailoverMeasurement {
     pub(super) all_median_ms: Option<u64>,
     pub(super) one_worst_ms: Option<u64>,
     pub(super) one_median_ms: Option<u64>,
-    /// When the trio's first plan reached each stage, according to the audit log. Empty if there was no trio.
+    /// When the trio's first plan reached each stage, according to the audit log. Empty if there
+    /// was no trio.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) stages: Vec<TimelineEntry>,
 }
@@ -47,6 +48,12 @@ impl results::Measurement for FailoverMeasurement {
 
 impl fmt::Display for FailoverMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: acks=all {}, acks=1 {}", self.key, seconds(self.all_worst_ms), seconds(self.one_worst_ms))
+        write!(
+            f,
+            "{}: acks=all {}, acks=1 {}",
+            self.key,
+            seconds(self.all_worst_ms),
+            seconds(self.one_worst_ms)
+        )
     }
 }

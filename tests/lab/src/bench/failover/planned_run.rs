@@ -1,4 +1,5 @@
-//! One run of `bench-failover`: starts a trio and a load, injects the fault and measures the recovery.
+//! One run of `bench-failover`: starts a trio and a load, injects the fault and measures the
+//! recovery.
 
 use std::thread;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use tanist_model::record::{Body, TimelineEntry};
 /// Enough that each of 500 partitions regularly gets records, and few enough for a small machine.
 const RECORDS_PER_S: u32 = 200;
 
-/// Tanist verifies a plan before it records the outcome. This is longer than the verification can take.
+/// Tanist verifies a plan before it records the outcome. This is longer than the verification can
+/// take.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,13 +34,21 @@ pub(super) struct PlannedRun {
 
 impl PlannedRun {
     pub(super) fn key(&self, kafka: &str, settings: &[String]) -> String {
-        let Self { arm, fault, partitions, run } = self;
+        let Self {
+            arm,
+            fault,
+            partitions,
+            run,
+        } = self;
         let set: String = settings.iter().map(|line| format!(" {line}")).collect();
         format!("{kafka}{set} {arm} {} x{partitions} #{run}", fault.kind())
     }
 
     pub(super) fn requirements(&self) -> Requirements {
-        Requirements { timeouts: self.arm.kafka_timeouts(), partitions: self.partitions }
+        Requirements {
+            timeouts: self.arm.kafka_timeouts(),
+            partitions: self.partitions,
+        }
     }
 
     /// Measures one run. The broker is not healed afterwards.
@@ -53,7 +63,12 @@ impl PlannedRun {
         let has_trio = self.arm == Arm::Tanist;
         let conditions = environment.conditions(has_trio);
         // The folder must outlive the processes that write to it.
-        let (trio, _folder) = if has_trio { Some(start_trio(cluster, environment).await?) } else { None }.unzip();
+        let (trio, _folder) = if has_trio {
+            Some(start_trio(cluster, environment).await?)
+        } else {
+            None
+        }
+        .unzip();
         let load = start_load(LoadOptions {
             brokers: cluster.bootstrap(Listener::Clients),
             topic: TOPIC.to_owned(),
@@ -63,7 +78,8 @@ impl PlannedRun {
         })
         .await?;
         if let Some(trio) = &trio {
-            trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
+            trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT)
+                .await?;
         }
         let probe = Probe::new(cluster.bootstrap(Listener::Clients), TOPIC, self.partitions);
         let at = cluster.inject(&self.fault_on_leader())?;
@@ -98,23 +114,34 @@ impl PlannedRun {
     }
 }
 
-async fn start_trio(cluster: &Cluster, environment: &BenchEnvironment) -> Result<(Trio, Folder), LabError> {
-    // Not in the cluster's folder, which may be in memory. Tanist must write to a real disk, as in production.
+async fn start_trio(
+    cluster: &Cluster,
+    environment: &BenchEnvironment,
+) -> Result<(Trio, Folder), LabError> {
+    // Not in the cluster's folder, which may be in memory. Tanist must write to a real disk, as in
+    // production.
     let folder = Folder::make(None, None)?;
     let trio = Trio::start(cluster, folder.path(), environment.trio_options()).await?;
     trio.await_leader(WARM_UP_TIMEOUT).await?;
     Ok((trio, folder))
 }
 
-/// Returns when the trio's first plan reached each stage, or nothing if no outcome is recorded in time.
+/// Returns when the trio's first plan reached each stage, or nothing if no outcome is recorded in
+/// time.
 async fn first_plan_timeline(trio: &Trio) -> Result<Vec<TimelineEntry>, LabError> {
     let stages = |entries: &[AuditEntry]| {
         entries.iter().find_map(|entry| {
-            let Body::Outcome(outcome) = &entry.record.body else { return None };
+            let Body::Outcome(outcome) = &entry.record.body else {
+                return None;
+            };
             Some(outcome.timeline.clone())
         })
     };
-    Ok(audit_records::await_record(trio, NODE_IDS[0], 0, OUTCOME_TIMEOUT, stages).await?.unwrap_or_default())
+    Ok(
+        audit_records::await_record(trio, NODE_IDS[0], 0, OUTCOME_TIMEOUT, stages)
+            .await?
+            .unwrap_or_default(),
+    )
 }
 
 /// Stops the clients without waiting for them, because one may hang until the broker is healed.

@@ -27,11 +27,14 @@ impl Spread {
         let mut sorted: Vec<Option<u64>> = worst.collect();
         sorted.sort_by_key(|ms| ms.unwrap_or(u64::MAX));
         let median = *sorted.get(sorted.len().checked_sub(1)? / 2)?;
-        Some(Self { median, max: *sorted.last()? })
+        Some(Self {
+            median,
+            max: *sorted.last()?,
+        })
     }
 
-    /// Returns how many times longer this median is than the other, in tenths. Returns `None` if one of them is "never"
-    /// or the other is 0.
+    /// Returns how many times longer this median is than the other, in tenths. Returns `None` if
+    /// one of them is "never" or the other is 0.
     fn factor_tenths(&self, short: &Self) -> Option<u64> {
         let (long, short) = self.median.zip(short.median)?;
         long.saturating_mul(10).checked_div(short)
@@ -74,33 +77,63 @@ pub(super) fn section(measurements: &[&FailoverMeasurement]) -> String {
     if tables.is_empty() {
         return "No results yet.".to_owned();
     }
-    let describe = |(key, runs): (&TableKey, &Vec<_>)| format!("{}\n\n{}", describe_conditions(key, runs), table(runs));
+    let describe = |(key, runs): (&TableKey, &Vec<_>)| {
+        format!("{}\n\n{}", describe_conditions(key, runs), table(runs))
+    };
     let sections: Vec<String> = tables.iter().map(describe).collect();
     sections.join("\n\n")
 }
 
 fn describe_conditions(table_key: &TableKey, measurements: &[&FailoverMeasurement]) -> String {
     let load = page::load_range(measurements);
-    let TableKey { kafka, settings, data, cores } = table_key;
+    let TableKey {
+        kafka,
+        settings,
+        data,
+        cores,
+    } = table_key;
     let data = match data {
         DataStorage::Memory => "in memory",
         DataStorage::Disk => "on a disk",
     };
     let runs = measurements.len();
-    let set: String = settings.iter().map(|line| format!(" with `{line}`")).collect();
+    let set: String = settings
+        .iter()
+        .map(|line| format!(" with `{line}`"))
+        .collect();
     format!(
-        "{runs} runs. Kafka {kafka}{set}, its data {data}; cores: {cores}; load average in the minute before a run: {load}."
+        "{runs} runs. Kafka {kafka}{set}, its data {data}; cores: {cores}; load average in the \
+         minute before a run: {load}."
     )
 }
 
 fn table(measurements: &[&FailoverMeasurement]) -> Table {
-    let mut table =
-        page::table(["fault", "partitions", "arm", "n", "acks=all p50 / max", "faster than stock", "acks=1 p50 / max"]);
+    let mut table = page::table([
+        "fault",
+        "partitions",
+        "arm",
+        "n",
+        "acks=all p50 / max",
+        "faster than stock",
+        "acks=1 p50 / max",
+    ]);
     for fault in LeaderFault::value_variants().iter().copied() {
         for partitions in PARTITION_COUNTS {
-            for arm in Arm::value_variants().iter().copied().filter(|arm| arm.is_measured_with(partitions)) {
+            for arm in Arm::value_variants()
+                .iter()
+                .copied()
+                .filter(|arm| arm.is_measured_with(partitions))
+            {
                 for build in builds(measurements, arm) {
-                    table.add_row(row(measurements, &RowKey { fault, partitions, arm, build }));
+                    table.add_row(row(
+                        measurements,
+                        &RowKey {
+                            fault,
+                            partitions,
+                            arm,
+                            build,
+                        },
+                    ));
                 }
             }
         }
@@ -126,15 +159,28 @@ impl RowKey<'_> {
     }
 
     fn runs(&self, measurements: &[&FailoverMeasurement]) -> Option<RunStats> {
-        let Self { fault, partitions, arm, build } = *self;
+        let Self {
+            fault,
+            partitions,
+            arm,
+            build,
+        } = *self;
         let own_runs = measurements.iter().filter(move |run| {
-            (run.arm, run.fault, run.partitions, run.conditions.tanist_build.as_deref())
-                == (arm, fault, partitions, build)
+            (
+                run.arm,
+                run.fault,
+                run.partitions,
+                run.conditions.tanist_build.as_deref(),
+            ) == (arm, fault, partitions, build)
         });
         let runs: Vec<&FailoverMeasurement> = own_runs.copied().collect();
         let all = Spread::of(runs.iter().map(|run| run.all_worst_ms))?;
         let one = Spread::of(runs.iter().map(|run| run.one_worst_ms))?;
-        Some(RunStats { count: runs.len(), acks_all: all, acks_one: one })
+        Some(RunStats {
+            count: runs.len(),
+            acks_all: all,
+            acks_one: one,
+        })
     }
 }
 
@@ -142,21 +188,46 @@ fn builds<'a>(measurements: &[&'a FailoverMeasurement], arm: Arm) -> BTreeSet<Op
     if arm != Arm::Tanist {
         return BTreeSet::from([None]);
     }
-    let measured = measurements.iter().filter(|run| run.arm == arm).map(|run| run.conditions.tanist_build.as_deref());
+    let measured = measurements
+        .iter()
+        .filter(|run| run.arm == arm)
+        .map(|run| run.conditions.tanist_build.as_deref());
     measured.chain([Some(RELEASE)]).collect()
 }
 
 fn row(measurements: &[&FailoverMeasurement], row_key: &RowKey<'_>) -> Vec<String> {
-    let RowKey { fault, partitions, arm, .. } = *row_key;
+    let RowKey {
+        fault,
+        partitions,
+        arm,
+        ..
+    } = *row_key;
     let own = row_key.runs(measurements);
     let n = own.map_or(0, |own| own.count);
-    let head = [fault.kind().to_string(), partitions.to_string(), row_key.name(), n.to_string()];
+    let head = [
+        fault.kind().to_string(),
+        partitions.to_string(),
+        row_key.name(),
+        n.to_string(),
+    ];
     let Some(own) = own else {
-        return head.into_iter().chain(["not measured", "-", "-"].map(str::to_owned)).collect();
+        return head
+            .into_iter()
+            .chain(["not measured", "-", "-"].map(str::to_owned))
+            .collect();
     };
-    let stock = RowKey { arm: Arm::Stock, build: None, ..*row_key }.runs(measurements).filter(|_| arm != Arm::Stock);
+    let stock = RowKey {
+        arm: Arm::Stock,
+        build: None,
+        ..*row_key
+    }
+    .runs(measurements)
+    .filter(|_| arm != Arm::Stock);
     let speedup = stock.and_then(|stock| stock.acks_all.factor_tenths(&own.acks_all));
-    let speedup = speedup.map_or_else(|| "-".to_owned(), |tenths| format!("{}.{} x", tenths / 10, tenths % 10));
+    let speedup = speedup.map_or_else(
+        || "-".to_owned(),
+        |tenths| format!("{}.{} x", tenths / 10, tenths % 10),
+    );
     let tail = [own.acks_all.to_string(), speedup, own.acks_one.to_string()];
     head.into_iter().chain(tail).collect()
 }
@@ -168,7 +239,11 @@ mod tests {
 
     fn line(kafka: &str, arm: &str, run: u32, all: &str) -> String {
         let (arm, word) = arm.split_once(' ').unwrap_or((arm, ""));
-        let build = if word.is_empty() { "null".to_owned() } else { format!("{word:?}") };
+        let build = if word.is_empty() {
+            "null".to_owned()
+        } else {
+            format!("{word:?}")
+        };
         format!(
             r#"{{"key":"{kafka} {arm} {word} {run}","kafka":"{kafka}","data":"memory","arm":"{arm}","fault":"kill","partitions":6,"run":{run},"runs_before":0,"watched_ms":30000,"tanist_build":{build},"cores":2,"load_before":"9.50","all_worst_ms":{all},"all_median_ms":1,"one_worst_ms":500,"one_median_ms":1}}"#
         )
@@ -182,10 +257,15 @@ mod tests {
     /// Returns the cells of each row that shows this arm after a kill.
     fn rows(text: &str, arm: &str) -> Vec<Vec<String>> {
         let cells = |line: &str| {
-            line.split('|').map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+            line.split('|')
+                .map(str::trim)
+                .filter(|cell| !cell.is_empty())
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
         };
         let rows = text.lines().map(cells);
-        rows.filter(|row| row.len() == 7 && row[0] == "kill" && row[1] == "6" && row[2] == arm).collect()
+        rows.filter(|row| row.len() == 7 && row[0] == "kill" && row[1] == "6" && row[2] == arm)
+            .collect()
     }
 
     #[test]
@@ -202,7 +282,8 @@ mod tests {
         assert_eq!(rows(&text, "tanist")[0][3..], tanist);
         assert_eq!(rows(&text, "tuned")[0][3..5], ["0", "not measured"]);
         assert!(text.starts_with(
-            "5 runs. Kafka 4.3.1, its data in memory; cores: 2; load average in the minute before a run: 9.50 to 9.50"
+            "5 runs. Kafka 4.3.1, its data in memory; cores: 2; load average in the minute \
+             before a run: 9.50 to 9.50"
         ));
     }
 
@@ -214,10 +295,16 @@ mod tests {
             line("4.3.1", "tanist release", 1, "500"),
             line("4.3.1", "tanist debug", 1, "2000"),
         ]);
-        let stock: Vec<String> = rows(&text, "stock").iter().map(|row| row[3..5].join(": ")).collect();
+        let stock: Vec<String> = rows(&text, "stock")
+            .iter()
+            .map(|row| row[3..5].join(": "))
+            .collect();
         assert_eq!(stock, ["1: 9.90 s / 9.90 s", "1: 8.50 s / 8.50 s"]);
         // Each release has its own table.
-        let tanist: Vec<String> = rows(&text, "tanist").iter().map(|row| row[3..5].join(": ")).collect();
+        let tanist: Vec<String> = rows(&text, "tanist")
+            .iter()
+            .map(|row| row[3..5].join(": "))
+            .collect();
         assert_eq!(tanist, ["0: not measured", "1: 0.50 s / 0.50 s"]);
         let slow = rows(&text, "tanist (debug build)");
         assert_eq!(slow.len(), 1);

@@ -1,11 +1,12 @@
-//! A cluster for several runs of `bench-failover`. After each run, it is restored to its original state.
+//! A cluster for several runs of `bench-failover`. After each run, it is restored to its original
+//! state.
 //!
-//! Runs share a cluster because six JVMs take longer to start than most runs last, and because JVMs in production are
-//! warm.
+//! Runs share a cluster because six JVMs take longer to start than most runs last, and because JVMs
+//! in production are warm.
 //!
-//! The other brokers lead a second topic, which gets a few records all the time. Without it, a follower can wait up to
-//! half a second for the answer to a fetch request for an idle partition. Only then does it fetch the partitions of the
-//! new leader.
+//! The other brokers lead a second topic, which gets a few records all the time. Without it, a
+//! follower can wait up to half a second for the answer to a fetch request for an idle partition.
+//! Only then does it fetch the partitions of the new leader.
 
 use std::path::Path;
 use std::time::Duration;
@@ -49,8 +50,13 @@ pub(super) enum DataStorage {
 
 impl DataStorage {
     fn of(folder: &Path) -> Result<Self, LabError> {
-        let found = statfs(folder).map_err(|errno| LabError::file("look at", folder)(errno.into()))?;
-        Ok(if found.filesystem_type() == TMPFS_MAGIC { Self::Memory } else { Self::Disk })
+        let found =
+            statfs(folder).map_err(|errno| LabError::file("look at", folder)(errno.into()))?;
+        Ok(if found.filesystem_type() == TMPFS_MAGIC {
+            Self::Memory
+        } else {
+            Self::Disk
+        })
     }
 }
 
@@ -69,9 +75,10 @@ pub(super) struct Testbed {
 impl Testbed {
     /// Starts a cluster below the folder `data_in` and creates its topics.
     ///
-    /// The folder should be in memory. A new leader syncs a checkpoint for each partition before it serves followers.
-    /// On a busy disk this took 23 ms for 7 partitions, but followers already fetched after 7 ms. Kafka refuses such a
-    /// request, and the follower then waits for `replica.fetch.backoff.ms`.
+    /// The folder should be in memory. A new leader syncs a checkpoint for each partition before it
+    /// serves followers. On a busy disk this took 23 ms for 7 partitions, but followers already
+    /// fetched after 7 ms. Kafka refuses such a request, and the follower then waits for
+    /// `replica.fetch.backoff.ms`.
     pub(super) async fn start(
         requirements: Requirements,
         environment: &BenchEnvironment,
@@ -90,10 +97,18 @@ impl Testbed {
         let plan = TopicPlan::led_by(TOPIC, VICTIM, partitions, &cluster.brokers());
         let topic = cluster.create_topic(&plan).await?;
         let background_load = start_background_load(&cluster).await?;
-        Ok(Self { requirements, cluster, data, topic, _background_load: background_load, runs: 0 })
+        Ok(Self {
+            requirements,
+            cluster,
+            data,
+            topic,
+            _background_load: background_load,
+            runs: 0,
+        })
     }
 
-    /// Heals the broker, restores the replica order and makes the broker leader of all partitions again.
+    /// Heals the broker, restores the replica order and makes the broker leader of all partitions
+    /// again.
     pub(super) async fn restore(&mut self, fault: &Fault) -> Result<(), LabError> {
         self.runs += 1;
         self.cluster.heal(fault)?;
@@ -101,34 +116,55 @@ impl Testbed {
         self.cluster.await_in_sync(TOPIC, RECOVERY_TIMEOUT).await?;
         let admin = self.cluster.admin_client().await?;
         admin.assign_replicas(&self.topic).await?;
-        let wait = Wait::begin(format!("{VICTIM} to lead all partitions of {TOPIC} again"), RECOVERY_TIMEOUT);
+        let wait = Wait::begin(
+            format!("{VICTIM} to lead all partitions of {TOPIC} again"),
+            RECOVERY_TIMEOUT,
+        );
         loop {
-            // Kafka refuses the election until the first replica of each partition is in sync. The next round tries
-            // again.
+            // Kafka refuses the election until the first replica of each partition is in sync. The
+            // next round tries again.
             let elected = admin.elect_preferred(&self.topic).await;
             let topic = self.cluster.await_in_sync(TOPIC, RECOVERY_TIMEOUT).await?;
-            if topic.partitions.iter().all(|partition| partition.leader == Some(VICTIM.0)) {
+            if topic
+                .partitions
+                .iter()
+                .all(|partition| partition.leader == Some(VICTIM.0))
+            {
                 return Ok(());
             }
-            wait.pause(POLL_INTERVAL, || format!("{elected:?}; {topic:?}")).await?;
+            wait.pause(POLL_INTERVAL, || format!("{elected:?}; {topic:?}"))
+                .await?;
         }
     }
 }
 
-/// Creates the topic of the other brokers and starts to write to it. The records need only acks=1, because one of the
-/// replicas is on the broker that fails.
+/// Creates the topic of the other brokers and starts to write to it. The records need only acks=1,
+/// because one of the replicas is on the broker that fails.
 async fn start_background_load(cluster: &Cluster) -> Result<JoinSet<()>, LabError> {
-    let others: Vec<BrokerId> = cluster.brokers().into_iter().filter(|broker| *broker != VICTIM).collect();
+    let others: Vec<BrokerId> = cluster
+        .brokers()
+        .into_iter()
+        .filter(|broker| *broker != VICTIM)
+        .collect();
     let lists = others.iter().map(|leader| {
-        let rest = cluster.brokers().into_iter().filter(|broker| broker != leader);
+        let rest = cluster
+            .brokers()
+            .into_iter()
+            .filter(|broker| broker != leader);
         [*leader].into_iter().chain(rest).collect()
     });
-    let plan = TopicPlan { name: BACKGROUND_TOPIC.to_owned(), replicas: lists.collect(), settings: Vec::new() };
+    let plan = TopicPlan {
+        name: BACKGROUND_TOPIC.to_owned(),
+        replicas: lists.collect(),
+        settings: Vec::new(),
+    };
     cluster.create_topic(&plan).await?;
     let mut tasks = JoinSet::new();
     for (partition, leader) in (0..).zip(others) {
         if let Some(address) = cluster.broker_address(leader, Listener::Clients) {
-            tasks.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(BACKGROUND_TOPIC, partition)));
+            tasks.spawn(
+                RawProducer::LIGHT.run(address, TopicPartition::new(BACKGROUND_TOPIC, partition)),
+            );
         }
     }
     Ok(tasks)

@@ -37,7 +37,9 @@ pub(super) struct RequestStats {
     pub(super) max_per_s: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub(super) enum TrioRole {
@@ -49,12 +51,19 @@ pub(super) enum TrioRole {
 impl NodeMeasurement {
     /// Returns a node's CPU usage in thousandths of a core.
     pub(super) fn cpu_permille(&self, node: &NodeUsage) -> u64 {
-        node.cpu_ms.saturating_mul(1_000).checked_div(self.watched_ms).unwrap_or_default()
+        node.cpu_ms
+            .saturating_mul(1_000)
+            .checked_div(self.watched_ms)
+            .unwrap_or_default()
     }
 
     /// Returns the average number of requests per second, in hundredths.
     pub(super) fn rate_centi(&self, requests: &RequestStats) -> u64 {
-        requests.total.saturating_mul(100_000).checked_div(self.watched_ms).unwrap_or_default()
+        requests
+            .total
+            .saturating_mul(100_000)
+            .checked_div(self.watched_ms)
+            .unwrap_or_default()
     }
 }
 
@@ -72,11 +81,18 @@ impl fmt::Display for NodeMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.key)?;
         for node in &self.nodes {
-            let (cpu, role) =
-                (self.cpu_permille(node), if node.trio_role == TrioRole::Leader { " (leads)" } else { "" });
+            let (cpu, role) = (
+                self.cpu_permille(node),
+                if node.trio_role == TrioRole::Leader {
+                    " (leads)"
+                } else {
+                    ""
+                },
+            );
             let busiest = node.requests.iter().max_by_key(|requests| requests.total);
-            let (target, rate) =
-                busiest.map_or(("any broker", 0), |requests| (requests.target.as_str(), self.rate_centi(requests)));
+            let (target, rate) = busiest.map_or(("any broker", 0), |requests| {
+                (requests.target.as_str(), self.rate_centi(requests))
+            });
             let mib = node.memory.resident_kib / 1_024;
             write!(
                 f,

@@ -1,4 +1,5 @@
-//! One run of `bench-node`: watches a trio next to a cluster with many partitions while nothing happens.
+//! One run of `bench-node`: watches a trio next to a cluster with many partitions while nothing
+//! happens.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::trio::{NODE_IDS, Trio};
 use crate::{BrokerId, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 
-/// A cluster with thousands of partitions has many topics, and Tanist keeps their names and settings in memory.
+/// A cluster with thousands of partitions has many topics, and Tanist keeps their names and
+/// settings in memory.
 const TOPIC_PARTITIONS: usize = 100;
 /// Long enough for each probe to run once, so that the start of the trio is not measured.
 const SETTLE_TIME: Duration = Duration::from_secs(35);
@@ -34,22 +36,38 @@ impl PlannedRun {
         format!("{kafka} x{partitions} #{run}")
     }
 
-    pub(super) async fn measure(self, environment: &BenchEnvironment) -> Result<NodeMeasurement, LabError> {
+    pub(super) async fn measure(
+        self,
+        environment: &BenchEnvironment,
+    ) -> Result<NodeMeasurement, LabError> {
         let conditions = environment.conditions(true);
-        let cluster =
-            Cluster::start(ClusterOptions { kafka: environment.kafka.clone(), ..ClusterOptions::default() }).await?;
+        let cluster = Cluster::start(ClusterOptions {
+            kafka: environment.kafka.clone(),
+            ..ClusterOptions::default()
+        })
+        .await?;
         for plan in topic_plans(self.partitions, &cluster.brokers()) {
             cluster.create_topic(&plan).await?;
         }
-        let trio = Trio::start(&cluster, &cluster.folder().join("trio"), environment.trio_options()).await?;
+        let trio = Trio::start(
+            &cluster,
+            &cluster.folder().join("trio"),
+            environment.trio_options(),
+        )
+        .await?;
         trio.await_leader(WARM_UP_TIMEOUT).await?;
-        trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
+        trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT)
+            .await?;
         time::sleep(SETTLE_TIME).await;
         let leader = trio.await_leader(WARM_UP_TIMEOUT).await?;
         let (watched, mut nodes) = watch_nodes(&cluster, &trio, environment.watch_time).await?;
-        // A node that leads before and after the run has led all the time, because nothing happens during the run.
+        // A node that leads before and after the run has led all the time, because nothing happens
+        // during the run.
         let leader_at_end = trio.await_leader(WARM_UP_TIMEOUT).await?;
-        for node in nodes.iter_mut().filter(|node| node.id == leader && leader == leader_at_end) {
+        for node in nodes
+            .iter_mut()
+            .filter(|node| node.id == leader && leader == leader_at_end)
+        {
             node.trio_role = TrioRole::Leader;
         }
         Ok(NodeMeasurement {
@@ -67,23 +85,42 @@ fn topic_plans(partitions: u32, brokers: &[BrokerId]) -> Vec<TopicPlan> {
     let all: Vec<usize> = (0..usize::try_from(partitions).unwrap_or(usize::MAX)).collect();
     let replicas = |number: &usize| {
         let first = number.checked_rem(brokers.len()).unwrap_or(0);
-        brokers.iter().copied().cycle().skip(first).take(brokers.len().min(3)).collect()
+        brokers
+            .iter()
+            .copied()
+            .cycle()
+            .skip(first)
+            .take(brokers.len().min(3))
+            .collect()
     };
     let topic = |(number, numbers): (usize, &[usize])| TopicPlan {
         name: format!("many-{number}"),
         replicas: numbers.iter().map(replicas).collect(),
         settings: Vec::new(),
     };
-    all.chunks(TOPIC_PARTITIONS).enumerate().map(topic).collect()
+    all.chunks(TOPIC_PARTITIONS)
+        .enumerate()
+        .map(topic)
+        .collect()
 }
 
 /// Requests so far, by node and broker.
 type RequestCounts = BTreeMap<(u8, BrokerId), u64>;
 
-async fn watch_nodes(cluster: &Cluster, trio: &Trio, watch: Duration) -> Result<(Duration, Vec<NodeUsage>), LabError> {
-    let pids: BTreeMap<u8, u32> = NODE_IDS.into_iter().filter_map(|id| Some((id, trio.pid(id)?))).collect();
-    let times =
-        || pids.iter().map(|(id, pid)| Ok((*id, cpu_time(*pid)?))).collect::<Result<BTreeMap<_, _>, LabError>>();
+async fn watch_nodes(
+    cluster: &Cluster,
+    trio: &Trio,
+    watch: Duration,
+) -> Result<(Duration, Vec<NodeUsage>), LabError> {
+    let pids: BTreeMap<u8, u32> = NODE_IDS
+        .into_iter()
+        .filter_map(|id| Some((id, trio.pid(id)?)))
+        .collect();
+    let times = || {
+        pids.iter()
+            .map(|(id, pid)| Ok((*id, cpu_time(*pid)?)))
+            .collect::<Result<BTreeMap<_, _>, LabError>>()
+    };
     let began = clock::now();
     let (first, cpu_before) = (request_counts(cluster), times()?);
     let (mut last, mut most) = (first.clone(), RequestCounts::new());
@@ -102,11 +139,14 @@ async fn watch_nodes(cluster: &Cluster, trio: &Trio, watch: Duration) -> Result<
     let (watched, cpu_after) = (began.elapsed(), times()?);
     let mut nodes = Vec::new();
     for (id, pid) in &pids {
-        let requests = last.iter().filter(|((node, _), _)| node == id).map(|(target, count)| RequestStats {
-            target: target.1.to_string(),
-            total: count.saturating_sub(first.get(target).copied().unwrap_or_default()),
-            max_per_s: most.get(target).copied().unwrap_or_default(),
-        });
+        let requests = last
+            .iter()
+            .filter(|((node, _), _)| node == id)
+            .map(|(target, count)| RequestStats {
+                target: target.1.to_string(),
+                total: count.saturating_sub(first.get(target).copied().unwrap_or_default()),
+                max_per_s: most.get(target).copied().unwrap_or_default(),
+            });
         let cpu = |times: &BTreeMap<u8, Duration>| times.get(id).copied().unwrap_or_default();
         nodes.push(NodeUsage {
             id: *id,
@@ -141,9 +181,19 @@ mod tests {
         let sizes: Vec<usize> = plans.iter().map(|plan| plan.replicas.len()).collect();
         assert_eq!(sizes, [100, 100, 50]);
         let leaderships = |broker: i32| {
-            plans.iter().flat_map(|plan| &plan.replicas).filter(|replicas| replicas[0] == BrokerId(broker)).count()
+            plans
+                .iter()
+                .flat_map(|plan| &plan.replicas)
+                .filter(|replicas| replicas[0] == BrokerId(broker))
+                .count()
         };
-        assert_eq!([leaderships(1), leaderships(2), leaderships(3)], [84, 83, 83]);
-        assert_eq!(plans[0].replicas[1], [BrokerId(2), BrokerId(3), BrokerId(1)]);
+        assert_eq!(
+            [leaderships(1), leaderships(2), leaderships(3)],
+            [84, 83, 83]
+        );
+        assert_eq!(
+            plans[0].replicas[1],
+            [BrokerId(2), BrokerId(3), BrokerId(1)]
+        );
     }
 }

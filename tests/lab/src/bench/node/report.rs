@@ -8,7 +8,11 @@ use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole, hun
 use crate::bench::page::{self, median_and_max};
 
 pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
-    format!("{}\n\n{}", page::describe_conditions(measurements), table(measurements))
+    format!(
+        "{}\n\n{}",
+        page::describe_conditions(measurements),
+        table(measurements)
+    )
 }
 
 fn table(measurements: &[&NodeMeasurement]) -> Table {
@@ -23,7 +27,11 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
         "requests/s per broker",
         "max in one second",
     ]);
-    for partitions in measurements.iter().map(|run| run.partitions).collect::<BTreeSet<_>>() {
+    for partitions in measurements
+        .iter()
+        .map(|run| run.partitions)
+        .collect::<BTreeSet<_>>()
+    {
         for role in [TrioRole::Leader, TrioRole::Follower] {
             table.add_row(row(measurements, partitions, role));
         }
@@ -32,15 +40,31 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
 }
 
 fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Vec<String> {
-    let runs = || measurements.iter().filter(move |run| run.partitions == partitions);
-    let nodes =
-        || runs().flat_map(|run| run.nodes.iter().map(move |node| (*run, node))).filter(|(_, n)| n.trio_role == role);
+    let runs = || {
+        measurements
+            .iter()
+            .filter(move |run| run.partitions == partitions)
+    };
+    let nodes = || {
+        runs()
+            .flat_map(|run| run.nodes.iter().map(move |node| (*run, node)))
+            .filter(|(_, n)| n.trio_role == role)
+    };
     let spread = |of: &dyn Fn(&NodeMeasurement, &NodeUsage) -> u64, write: fn(u64) -> String| {
         let spread = median_and_max(nodes().map(|(run, node)| of(run, node)));
-        spread.map_or_else(|| "not measured".to_owned(), |(median, max)| format!("{} / {}", write(median), write(max)))
+        spread.map_or_else(
+            || "not measured".to_owned(),
+            |(median, max)| format!("{} / {}", write(median), write(max)),
+        )
     };
-    let busiest = |run: &NodeMeasurement, node: &NodeUsage, of: fn(&NodeMeasurement, &RequestStats) -> u64| {
-        node.requests.iter().map(|requests| of(run, requests)).max().unwrap_or_default()
+    let busiest = |run: &NodeMeasurement,
+                   node: &NodeUsage,
+                   of: fn(&NodeMeasurement, &RequestStats) -> u64| {
+        node.requests
+            .iter()
+            .map(|requests| of(run, requests))
+            .max()
+            .unwrap_or_default()
     };
     vec![
         partitions.to_string(),
@@ -50,8 +74,14 @@ fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Ve
         spread(&|_, node| node.memory.anonymous_kib, mib),
         spread(&|_, node| node.memory.peak_kib, mib),
         spread(&|run, node| run.cpu_permille(node), percent),
-        spread(&|run, node| busiest(run, node, NodeMeasurement::rate_centi), hundredths),
-        spread(&|run, node| busiest(run, node, |_, requests| requests.max_per_s), |max| max.to_string()),
+        spread(
+            &|run, node| busiest(run, node, NodeMeasurement::rate_centi),
+            hundredths,
+        ),
+        spread(
+            &|run, node| busiest(run, node, |_, requests| requests.max_per_s),
+            |max| max.to_string(),
+        ),
     ]
 }
 
@@ -89,8 +119,15 @@ mod tests {
         let figures = parse::<NodeMeasurement>(&lines.join("\n")).unwrap();
         let text = table(&figures.values().collect::<Vec<_>>()).to_string();
         let row = |words: [&str; 2]| {
-            let line = text.lines().find(|line| words.iter().all(|word| line.contains(word))).unwrap();
-            line.split('|').map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+            let line = text
+                .lines()
+                .find(|line| words.iter().all(|word| line.contains(word)))
+                .unwrap();
+            line.split('|')
+                .map(str::trim)
+                .filter(|cell| !cell.is_empty())
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
         };
         let leader = [
             "2",

@@ -20,13 +20,20 @@ pub(super) struct Memory {
 pub(super) fn memory(pid: u32) -> Result<Memory, LabError> {
     let path = format!("/proc/{pid}/status");
     let text = fs::read_to_string(&path).map_err(LabError::file("read", &path))?;
-    let field =
-        |name: &str| field(&text, name).ok_or_else(|| LabError::Usage(format!("{path} does not contain {name}")));
-    Ok(Memory { resident_kib: field("VmRSS")?, peak_kib: field("VmHWM")?, anonymous_kib: field("RssAnon")? })
+    let field = |name: &str| {
+        field(&text, name).ok_or_else(|| LabError::Usage(format!("{path} does not contain {name}")))
+    };
+    Ok(Memory {
+        resident_kib: field("VmRSS")?,
+        peak_kib: field("VmHWM")?,
+        anonymous_kib: field("RssAnon")?,
+    })
 }
 
 fn field(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     line.trim().strip_suffix(" kB")?.parse().ok()
 }
 
@@ -36,7 +43,8 @@ pub(super) fn cpu_time(pid: u32) -> Result<Duration, LabError> {
         command: format!("read the CPU clock of process {pid}"),
         output: errno.to_string(),
     };
-    let raw = i32::try_from(pid).map_err(|_| LabError::Usage(format!("invalid process ID {pid}")))?;
+    let raw =
+        i32::try_from(pid).map_err(|_| LabError::Usage(format!("invalid process ID {pid}")))?;
     let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(raw)).map_err(failed)?;
     clock.now().map(Duration::from).map_err(failed)
 }
@@ -57,6 +65,13 @@ mod tests {
     #[test]
     fn only_the_exact_field_name_is_read_from_proc_status() {
         let text = "VmRSSx:\t 1 kB\nVmRSS:\t   412 kB\nVmHWM:\tmany kB\n";
-        assert_eq!((field(text, "VmRSS"), field(text, "VmHWM"), field(text, "Vm")), (Some(412), None, None));
+        assert_eq!(
+            (
+                field(text, "VmRSS"),
+                field(text, "VmHWM"),
+                field(text, "Vm")
+            ),
+            (Some(412), None, None)
+        );
     }
 }

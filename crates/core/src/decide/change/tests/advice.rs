@@ -17,19 +17,27 @@ fn check(cluster: &str, expected: &Expect) {
             other => format!("{other:?}"),
         };
         let remedy = match one.remedy {
-            Remedy::Change { request, risk, preview } => format!("{risk}, {:?} bytes: {request:?}", preview.bytes),
+            Remedy::Change {
+                request,
+                risk,
+                preview,
+            } => format!("{risk}, {:?} bytes: {request:?}", preview.bytes),
             other => format!("{other:?}"),
         };
         text.push_str(&format!("{problem}\n  {remedy}\n"));
     }
-    text.push_str(&format!("more topics: {}, unchecked: {:?}\n", view.more_topics, view.unchecked));
+    text.push_str(&format!(
+        "more topics: {}, unchecked: {:?}\n",
+        view.more_topics, view.unchecked
+    ));
     expected.assert_eq(&text);
 }
 
 #[test]
 fn healthy_cluster_needs_no_change() {
-    let even =
-        "p0 led b1 of 1,2,3 isr 1,2,3 min 2\np1 led b2 of 2,3,1 isr 1,2,3 min 2\np2 led b3 of 3,1,2 isr 1,2,3 min 2\n";
+    let even = "p0 led b1 of 1,2,3 isr 1,2,3 min 2\n\
+                p1 led b2 of 2,3,1 isr 1,2,3 min 2\n\
+                p2 led b3 of 3,1,2 isr 1,2,3 min 2\n";
     check(
         even,
         &expect![[r#"
@@ -41,7 +49,9 @@ fn healthy_cluster_needs_no_change() {
 #[test]
 fn leaders_come_before_replicas_and_settings() {
     check(
-        "p0..p5 led b1 of 1,2 isr 1,2 min 2\nsize 1000000000\nsetting unclean.leader.election.enable true\n",
+        "p0..p5 led b1 of 1,2 isr 1,2 min 2\n\
+         size 1000000000\n\
+         setting unclean.leader.election.enable true\n",
         &expect![[r#"
             UncleanElections { topic: TopicName("t1"), partitions: 6 }
               reversible, None bytes: Setting { topic: TopicName("t1"), name: "unclean.leader.election.enable", value: Some("false"), internal: false }
@@ -71,7 +81,11 @@ fn topic_with_enough_replicas_gets_a_lower_min_isr() {
 #[test]
 fn partitions_in_one_rack_are_spread() {
     check(
-        "broker b4 rack a\nbroker b5 rack a\np0 led b1 of 1,4,5 isr 1,4,5 min 1\np1 led b2 of 2,3,4 isr 2,3,4 min 1\nsize 1000\n",
+        "broker b4 rack a\n\
+         broker b5 rack a\n\
+         p0 led b1 of 1,4,5 isr 1,4,5 min 1\n\
+         p1 led b2 of 2,3,4 isr 2,3,4 min 1\n\
+         size 1000\n",
         &expect![[r#"
             OneConfirmation { topic: TopicName("t1"), replicas: 3 }
               reversible, None bytes: Setting { topic: TopicName("t1"), name: "min.insync.replicas", value: Some("2"), internal: false }
@@ -84,7 +98,9 @@ fn partitions_in_one_rack_are_spread() {
 
 #[test]
 fn missing_brokers_are_named_instead_of_a_change() {
-    let cluster = "broker b4 fenced\np0 led b1 of 1,2,3 isr 1,2,3 min 2\np1..p9 led b1 of 1,2,3 isr 1,2,3 min 2\n";
+    let cluster = "broker b4 fenced\n\
+                   p0 led b1 of 1,2,3 isr 1,2,3 min 2\n\
+                   p1..p9 led b1 of 1,2,3 isr 1,2,3 min 2\n";
     check(
         cluster,
         &expect![[r#"
@@ -92,7 +108,10 @@ fn missing_brokers_are_named_instead_of_a_change() {
     "#]],
     );
     let two = Cluster::parse("broker b1\nbroker b2\np0 led b1 of 1,2 isr 1,2 min 2\n").advise();
-    assert!(matches!(two.advice[0].remedy, Remedy::Refused { .. }), "{two:?}");
+    assert!(
+        matches!(two.advice[0].remedy, Remedy::Refused { .. }),
+        "{two:?}"
+    );
 }
 
 #[test]

@@ -10,7 +10,8 @@ use crate::decide::readings::Readings;
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::effect::Measurement;
 use tanist_model::change::{
-    ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner, TopicToCreate,
+    ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner,
+    TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, TopicId};
 use tanist_model::observation::TopologyReading;
@@ -39,17 +40,40 @@ impl Cluster {
     /// own retention.ms 1000         # of topic t1
     /// ```
     pub(super) fn parse(text: &str) -> Self {
-        let is_own = |line: &&str| ["size", "disk", "setting", "own"].iter().any(|word| line.starts_with(word));
+        let is_own = |line: &&str| {
+            ["size", "disk", "setting", "own"]
+                .iter()
+                .any(|word| line.starts_with(word))
+        };
         let (own, fixture): (Vec<&str>, Vec<&str>) = text.lines().partition(is_own);
         let (snapshot, policy) = parse(&fixture.join("\n"));
-        let (readings, maintenance) = (Readings::default(), snapshot.constraints.maintenance.clone());
-        let work = PlannedWork { maintenance, ..PlannedWork::default() };
-        let mut cluster = Self { readings, work, policy, past: BTreeMap::new() };
+        let (readings, maintenance) = (
+            Readings::default(),
+            snapshot.constraints.maintenance.clone(),
+        );
+        let work = PlannedWork {
+            maintenance,
+            ..PlannedWork::default()
+        };
+        let mut cluster = Self {
+            readings,
+            work,
+            policy,
+            past: BTreeMap::new(),
+        };
         cluster.set_topology((*snapshot.topology).clone());
-        let words: Vec<Vec<&str>> = own.iter().map(|line| line.split_whitespace().collect()).collect();
+        let words: Vec<Vec<&str>> = own
+            .iter()
+            .map(|line| line.split_whitespace().collect())
+            .collect();
         let numbers = |word: &str| -> Option<Vec<u64>> {
             let line = words.iter().find(|line| line[0] == word)?;
-            Some(line[1..].iter().map(|number| number.parse().unwrap()).collect())
+            Some(
+                line[1..]
+                    .iter()
+                    .map(|number| number.parse().unwrap())
+                    .collect(),
+            )
         };
         if let Some(size) = numbers("size") {
             let disk = numbers("disk").map(|disk| (disk[0], disk[1]));
@@ -57,25 +81,51 @@ impl Cluster {
         }
         let settings = |word: &str| -> BTreeMap<String, String> {
             let lines = words.iter().filter(|line| line[0] == word);
-            lines.map(|line| (line[1].to_owned(), line[2].to_owned())).collect()
+            lines
+                .map(|line| (line[1].to_owned(), line[2].to_owned()))
+                .collect()
         };
         let topics: Vec<TopicId> = cluster.topology().topics.keys().copied().collect();
         let (defaults, own) = (settings("setting"), settings("own"));
-        let own_of = |topic: TopicId| if topic == topic_id(1) { own.clone() } else { [].into() };
+        let own_of = |topic: TopicId| {
+            if topic == topic_id(1) {
+                own.clone()
+            } else {
+                [].into()
+            }
+        };
         let effective_of = |topic| defaults.clone().into_iter().chain(own_of(topic)).collect();
-        cluster.readings.topic_settings = Arc::new(topics.iter().map(|topic| (*topic, effective_of(*topic))).collect());
-        cluster.readings.own_topic_settings = Arc::new(topics.iter().map(|topic| (*topic, own_of(*topic))).collect());
+        cluster.readings.topic_settings = Arc::new(
+            topics
+                .iter()
+                .map(|topic| (*topic, effective_of(*topic)))
+                .collect(),
+        );
+        cluster.readings.own_topic_settings = Arc::new(
+            topics
+                .iter()
+                .map(|topic| (*topic, own_of(*topic)))
+                .collect(),
+        );
         cluster
     }
 
     /// Reads the log directories. Each replica has `size` bytes.
     pub(super) fn set_sizes(&mut self, size: u64, disk: Option<(u64, u64)>) {
         for broker in self.topology().brokers.keys().copied().collect::<Vec<_>>() {
-            let hosted =
-                self.topology().partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
+            let hosted = self
+                .topology()
+                .partitions
+                .iter()
+                .filter(|(_, partition)| partition.replicas.contains(&broker));
             let replica_bytes = hosted.map(|(id, _)| (*id, size)).collect();
             let dirs = vec![log_dir("/data", disk)];
-            self.readings.note_log_dirs(&log_dirs_reading(broker.0, Timestamp(1), dirs, replica_bytes));
+            self.readings.note_log_dirs(&log_dirs_reading(
+                broker.0,
+                Timestamp(1),
+                dirs,
+                replica_bytes,
+            ));
         }
     }
 
@@ -87,12 +137,22 @@ impl Cluster {
         self.readings.topology = None;
         let (topology, sources, sent_at) = (Arc::new(topology), BTreeSet::new(), Timestamp(1));
         let mut fresh = Readings::default();
-        fresh.note_topology(&TopologyReading { topology, sources, sent_at });
+        fresh.note_topology(&TopologyReading {
+            topology,
+            sources,
+            sent_at,
+        });
         self.readings.topology = fresh.topology;
     }
 
     pub(super) fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
-        plan_change(request, &self.readings, &self.past, &self.work, &self.policy)
+        plan_change(
+            request,
+            &self.readings,
+            &self.past,
+            &self.work,
+            &self.policy,
+        )
     }
 
     pub(super) fn measure(&self, plan: &ChangePlan) -> Measurement {
@@ -105,7 +165,11 @@ impl Cluster {
     }
 
     pub(super) fn replicas(&self) -> Vec<Vec<BrokerId>> {
-        self.topology().partitions.values().map(|partition| partition.replicas.clone()).collect()
+        self.topology()
+            .partitions
+            .values()
+            .map(|partition| partition.replicas.clone())
+            .collect()
     }
 
     pub(super) fn set_replicas(&mut self, number: i32, brokers: &[i32]) {
@@ -120,7 +184,10 @@ impl Cluster {
     /// Sets a setting of topic t1, as if the readings were new.
     pub(super) fn set_own(&mut self, name: &str, value: &str) {
         let (name, value) = (name.to_owned(), value.to_owned());
-        for settings in [&mut self.readings.own_topic_settings, &mut self.readings.topic_settings] {
+        for settings in [
+            &mut self.readings.own_topic_settings,
+            &mut self.readings.topic_settings,
+        ] {
             let own = Arc::make_mut(settings).entry(topic_id(1)).or_default();
             own.insert(name.clone(), value.clone());
         }
@@ -172,27 +239,45 @@ impl Cluster {
                     let found = topology.partitions.get_mut(&change.partition).unwrap();
                     found.isr.retain(|broker| change.to.contains(broker));
                     found.isr.extend(change.added());
-                    found.leader =
-                        found.leader.filter(|leader| change.to.contains(leader)).or(change.to.first().copied());
+                    found.leader = found
+                        .leader
+                        .filter(|leader| change.to.contains(leader))
+                        .or(change.to.first().copied());
                     (found.replicas, found.reassigning) = (change.to.clone(), false);
                 }
             }
             ChangeStep::MoveLeaders { partitions } => {
                 for change in partitions {
                     let found = topology.partitions.get_mut(&change.partition).unwrap();
-                    (found.replicas, found.leader) = (change.to.clone(), change.to.first().copied());
+                    (found.replicas, found.leader) =
+                        (change.to.clone(), change.to.first().copied());
                 }
             }
-            ChangeStep::AddPartitions { topic, existing, replicas } => {
-                let ids = (i32::try_from(*existing).unwrap()..).map(|number| PartitionId { topic: *topic, number });
-                topology.partitions.extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            } => {
+                let ids = (i32::try_from(*existing).unwrap()..).map(|number| PartitionId {
+                    topic: *topic,
+                    number,
+                });
+                topology
+                    .partitions
+                    .extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
             }
             ChangeStep::CreateTopic(TopicToCreate { name, replicas, .. }) => {
                 let topic = TopicId([77; 16]);
-                let found = Topic { name: name.text().to_owned(), internal: false, min_isr: Some(1) };
+                let found = Topic {
+                    name: name.text().to_owned(),
+                    internal: false,
+                    min_isr: Some(1),
+                };
                 topology.topics.insert(topic, found);
                 let ids = (0..).map(|number| PartitionId { topic, number });
-                topology.partitions.extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
+                topology
+                    .partitions
+                    .extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
             }
             ChangeStep::CancelReassignments { .. }
             | ChangeStep::ChangeSettings { .. }
@@ -224,20 +309,33 @@ pub(super) fn show(plan: Result<ChangePlan, ChangeRefusal>) -> String {
         Err(refusal) => return format!("refused: {refusal:?}\n"),
     };
     let mut text = format!("{}\n", plan.risk);
-    for step in plan.steps.iter().chain(&plan.finally).filter(|step| step.is_not_empty()) {
+    for step in plan
+        .steps
+        .iter()
+        .chain(&plan.finally)
+        .filter(|step| step.is_not_empty())
+    {
         text.push_str(&format!("  {}\n", show_step(step)));
     }
     let preview = &plan.preview;
     let known = [
         preview.bytes.map(|bytes| format!("{bytes} bytes")),
         preview.seconds.map(|seconds| format!("{seconds} s")),
+        preview.fullest_disk.as_ref().map(|disk| {
+            format!(
+                "disk of {} from {} to {} %",
+                disk.broker, disk.percent_before, disk.percent_after
+            )
+        }),
         preview
-            .fullest_disk
-            .as_ref()
-            .map(|disk| format!("disk of {} from {} to {} %", disk.broker, disk.percent_before, disk.percent_after)),
-        preview.busiest_broker.map(|(broker, bytes)| format!("{broker} moves {bytes}")),
-        preview.leaders_percent.map(|(before, after)| format!("leaders from {before} to {after} %")),
-        preview.racks.map(|(before, after)| format!("racks from {before} to {after}")),
+            .busiest_broker
+            .map(|(broker, bytes)| format!("{broker} moves {bytes}")),
+        preview
+            .leaders_percent
+            .map(|(before, after)| format!("leaders from {before} to {after} %")),
+        preview
+            .racks
+            .map(|(before, after)| format!("racks from {before} to {after}")),
     ];
     let known: Vec<String> = known.into_iter().flatten().collect();
     if !known.is_empty() {
@@ -250,14 +348,31 @@ pub(super) fn show(plan: Result<ChangePlan, ChangeRefusal>) -> String {
 }
 
 fn show_step(step: &ChangeStep) -> String {
-    let list = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0.to_string()).collect::<Vec<_>>().join(",");
+    let list = |brokers: &[BrokerId]| {
+        brokers
+            .iter()
+            .map(|broker| broker.0.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let changes = |partitions: &[ReplicaChange]| {
         let one = |change: &ReplicaChange| {
-            format!("p{} {}->{}", change.partition.number, list(&change.from), list(&change.to))
+            format!(
+                "p{} {}->{}",
+                change.partition.number,
+                list(&change.from),
+                list(&change.to)
+            )
         };
         partitions.iter().map(one).collect::<Vec<_>>().join(" ")
     };
-    let lists = |replicas: &[Vec<BrokerId>]| replicas.iter().map(|brokers| list(brokers)).collect::<Vec<_>>().join(" ");
+    let lists = |replicas: &[Vec<BrokerId>]| {
+        replicas
+            .iter()
+            .map(|brokers| list(brokers))
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     match step {
         ChangeStep::Reassign { partitions } => format!("reassign {}", changes(partitions)),
         ChangeStep::MoveLeaders { partitions } => format!("move leaders {}", changes(partitions)),
@@ -271,18 +386,31 @@ fn show_step(step: &ChangeStep) -> String {
                     SettingOwner::Broker(broker) => broker.to_string(),
                     SettingOwner::AllBrokers => "all".to_owned(),
                 };
-                let what = format!("{} {}->{}", change.name, value(&change.from), value(&change.to));
+                let what = format!(
+                    "{} {}->{}",
+                    change.name,
+                    value(&change.from),
+                    value(&change.to)
+                );
                 match owners.iter_mut().find(|(same, _)| *same == what) {
                     Some((_, owners)) => owners.push(owner),
                     None => owners.push((what, vec![owner])),
                 }
             }
-            let lines: Vec<String> =
-                owners.iter().map(|(what, owners)| format!("{} {what}", owners.join(","))).collect();
+            let lines: Vec<String> = owners
+                .iter()
+                .map(|(what, owners)| format!("{} {what}", owners.join(",")))
+                .collect();
             format!("set {}", lines.join("\n      "))
         }
-        ChangeStep::AddPartitions { existing, replicas, .. } => format!("add to {existing}: {}", lists(replicas)),
-        ChangeStep::CreateTopic(TopicToCreate { name, replicas, settings }) => {
+        ChangeStep::AddPartitions {
+            existing, replicas, ..
+        } => format!("add to {existing}: {}", lists(replicas)),
+        ChangeStep::CreateTopic(TopicToCreate {
+            name,
+            replicas,
+            settings,
+        }) => {
             format!("create {}: {} {settings:?}", name.text(), lists(replicas))
         }
         ChangeStep::ChangeTanist { name, .. } => format!("change {name}"),

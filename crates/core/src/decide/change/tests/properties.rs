@@ -1,4 +1,5 @@
-//! Whatever the cluster and the request: a plan keeps partitions safe, and gives what was requested.
+//! Whatever the cluster and the request: a plan keeps partitions safe, and gives what was
+//! requested.
 
 use std::collections::BTreeSet;
 
@@ -22,22 +23,41 @@ fn cluster() -> impl Strategy<Value = String> {
     let racks = prop::collection::vec(select(vec!["a", "b", "c"]), BROKERS as usize);
     let states = prop::collection::vec(prop::bool::weighted(0.1), BROKERS as usize);
     let partitions = prop::collection::vec(partition_line(), 1..12);
-    (racks, states, partitions, 1_u16..=2, 0_u64..2_000_000_000).prop_map(|(racks, fenced, partitions, min, size)| {
-        let mut text = format!("size {size}\ndisk 100000000000 50000000000\n");
-        for (id, (rack, is_fenced)) in (1..).zip(racks.iter().zip(&fenced)) {
-            text.push_str(&format!("broker b{id} rack {rack}{}\n", if *is_fenced { " fenced" } else { "" }));
-        }
-        for (number, (replicas, in_sync)) in partitions.iter().enumerate() {
-            let list = |brokers: Vec<&i32>| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-            let alive = |broker: &&i32| !fenced[usize::try_from(**broker - 1).unwrap()];
-            let isr: Vec<&i32> = replicas.iter().filter(alive).take(*in_sync).collect();
-            let leader = isr.first().map_or("none".to_owned(), |leader| format!("b{leader}"));
-            let isr = if isr.is_empty() { "-".to_owned() } else { list(isr) };
-            let replicas = list(replicas.iter().collect());
-            text.push_str(&format!("p{number} led {leader} of {replicas} isr {isr} min {min}\n"));
-        }
-        text
-    })
+    (racks, states, partitions, 1_u16..=2, 0_u64..2_000_000_000).prop_map(
+        |(racks, fenced, partitions, min, size)| {
+            let mut text = format!("size {size}\ndisk 100000000000 50000000000\n");
+            for (id, (rack, is_fenced)) in (1..).zip(racks.iter().zip(&fenced)) {
+                text.push_str(&format!(
+                    "broker b{id} rack {rack}{}\n",
+                    if *is_fenced { " fenced" } else { "" }
+                ));
+            }
+            for (number, (replicas, in_sync)) in partitions.iter().enumerate() {
+                let list = |brokers: Vec<&i32>| {
+                    brokers
+                        .iter()
+                        .map(ToString::to_string)
+                        .collect::<Vec<_>>()
+                        .join(",")
+                };
+                let alive = |broker: &&i32| !fenced[usize::try_from(**broker - 1).unwrap()];
+                let isr: Vec<&i32> = replicas.iter().filter(alive).take(*in_sync).collect();
+                let leader = isr
+                    .first()
+                    .map_or("none".to_owned(), |leader| format!("b{leader}"));
+                let isr = if isr.is_empty() {
+                    "-".to_owned()
+                } else {
+                    list(isr)
+                };
+                let replicas = list(replicas.iter().collect());
+                text.push_str(&format!(
+                    "p{number} led {leader} of {replicas} isr {isr} min {min}\n"
+                ));
+            }
+            text
+        },
+    )
 }
 
 fn request() -> impl Strategy<Value = ChangeRequest> {
@@ -65,13 +85,20 @@ fn request() -> impl Strategy<Value = ChangeRequest> {
 }
 
 fn racks_in_sync(topology: &Topology, partition: &Partition) -> usize {
-    partition.isr.iter().map(|broker| &topology.brokers[broker].rack).collect::<BTreeSet<_>>().len()
+    partition
+        .isr
+        .iter()
+        .map(|broker| &topology.brokers[broker].rack)
+        .collect::<BTreeSet<_>>()
+        .len()
 }
 
 /// A replica that is out of sync cannot lead, so the others keep their order.
 fn has_replicas(partition: &Partition, wanted: &[BrokerId]) -> bool {
-    let is_same =
-        partition.replicas.len() == wanted.len() && wanted.iter().all(|broker| partition.replicas.contains(broker));
+    let is_same = partition.replicas.len() == wanted.len()
+        && wanted
+            .iter()
+            .all(|broker| partition.replicas.contains(broker));
     partition.replicas == wanted || is_same && !partition.isr.contains(&wanted[0])
 }
 

@@ -11,7 +11,7 @@ use tanist_model::record::NoPlan;
 use tanist_model::ruling::{GuardRuling, Objection};
 
 const UNDONE: &str = "broker b1\nbroker b2\nbroker b3\n\
-    p0..p5 led b2 of 2,3,1 isr 1,2,3 min 2\np6 led b2 of 1,2,3 isr 1,2,3 min 2\n";
+                      p0..p5 led b2 of 2,3,1 isr 1,2,3 min 2\np6 led b2 of 1,2,3 isr 1,2,3 min 2\n";
 
 fn undo() -> Vec<OriginalAssignment> {
     vec![OriginalAssignment {
@@ -50,21 +50,36 @@ fn failback_waits_until_all_replicas_are_in_sync() {
     "#]]
     .assert_eq(&format!("restore\n{}", show_plan(&plan)));
     let none = failback(&UNDONE.replace("isr 1,2,3", "isr 2,3"));
-    assert_eq!(none, Err(NoPlan::NoEligibleReplica((0..=6).map(partition).collect())));
+    assert_eq!(
+        none,
+        Err(NoPlan::NoEligibleReplica((0..=6).map(partition).collect()))
+    );
 }
 
 #[test]
 fn failback_skips_restored_and_replaced_partitions() {
-    let restored = UNDONE.replace("led b2 of 2,3,1", "led b1 of 1,2,3").replace("led b2 of 1,2,3", "led b1 of 1,2,3");
+    let restored = UNDONE
+        .replace("led b2 of 2,3,1", "led b1 of 1,2,3")
+        .replace("led b2 of 1,2,3", "led b1 of 1,2,3");
     assert_eq!(failback(&restored), Err(NoPlan::NothingToRestore));
-    let replaced = UNDONE.replace("of 2,3,1", "of 2,3,4").replace("of 1,2,3", "of 4,2,3") + "broker b4\n";
+    let replaced = UNDONE
+        .replace("of 2,3,1", "of 2,3,4")
+        .replace("of 1,2,3", "of 4,2,3")
+        + "broker b4\n";
     assert_eq!(failback(&replaced), Err(NoPlan::NothingToRestore));
 }
 
 #[test]
 fn undo_needs_only_the_original_leader_in_sync() {
     let (snapshot, policy) = parse(&UNDONE.replace("isr 1,2,3", "isr 1,2"));
-    let plan = plan_undo(IncidentId(5), &Person("ann".to_owned()).into(), &undo(), &snapshot, &policy).expect("a plan");
+    let plan = plan_undo(
+        IncidentId(5),
+        &Person("ann".to_owned()).into(),
+        &undo(),
+        &snapshot,
+        &policy,
+    )
+    .expect("a plan");
     expect![[r#"
         restore
           1. Immediately ReorderAndElect p0 2,3,1->1,2,3
@@ -81,12 +96,16 @@ fn failback_continues_if_another_broker_is_in_maintenance() {
         replicas: [3, 1, 2].map(BrokerId).to_vec(),
         leader: Some(BrokerId(3)),
     };
-    let movable = OriginalAssignment { partitions: (0..=5).map(partition).collect(), ..undo().remove(0) };
+    let movable = OriginalAssignment {
+        partitions: (0..=5).map(partition).collect(),
+        ..undo().remove(0)
+    };
     let both = [movable.clone(), delayed.clone()];
     let healthy = "n1 sees b3 reachable 301s\nn2 sees b3 reachable 301s\n";
     let moved = format!("{UNDONE}{healthy}p6 led b2 of 2,3,1 isr 1,2,3 min 2\nmaintenance b3\n");
     let (snapshot, policy) = parse(&moved);
-    let plan = plan_failback(BrokerId(1), IncidentId(5), &both, &snapshot, &policy).expect("a plan");
+    let plan =
+        plan_failback(BrokerId(1), IncidentId(5), &both, &snapshot, &policy).expect("a plan");
     expect![[r#"
         restore
           1. Immediately ReorderAndElect p0 2,3,1->1,2,3
@@ -95,25 +114,41 @@ fn failback_continues_if_another_broker_is_in_maintenance() {
     .assert_eq(&format!("restore\n{}", show_plan(&plan)));
     assert_eq!(plan.undo, [movable]);
     assert_eq!(guard(&plan, None, &snapshot, &policy), GuardRuling::Allowed);
-    // Only the partition of b3 is left. The plan contains it, and the guard gives the reason for the delay.
-    let (snapshot, policy) = parse(&moved.replace("p0..p5 led b2 of 2,3,1", "p0..p5 led b1 of 1,2,3"));
-    let rest = plan_failback(BrokerId(1), IncidentId(5), &both, &snapshot, &policy).expect("a plan");
+    // Only the partition of b3 is left. The plan contains it, and the guard gives the reason for
+    // the delay.
+    let (snapshot, policy) =
+        parse(&moved.replace("p0..p5 led b2 of 2,3,1", "p0..p5 led b1 of 1,2,3"));
+    let rest =
+        plan_failback(BrokerId(1), IncidentId(5), &both, &snapshot, &policy).expect("a plan");
     assert_eq!(rest.undo, [delayed]);
-    assert_eq!(guard(&rest, None, &snapshot, &policy), GuardRuling::Held(vec![Objection::Maintenance(BrokerId(3))]));
+    assert_eq!(
+        guard(&rest, None, &snapshot, &policy),
+        GuardRuling::Held(vec![Objection::Maintenance(BrokerId(3))])
+    );
 }
 
 #[test]
 fn lagging_broker_gets_no_leadership_back() {
-    let lags =
-        "n1 metadata b1 lagging 3 records 0\nn2 metadata b1 lagging 3 records 0\nn3 metadata b1 lagging 3 records 0\n";
-    assert_eq!(failback(&format!("{UNDONE}{lags}")), Err(NoPlan::NoEligibleReplica((0..=6).map(partition).collect())));
+    let lags = "n1 metadata b1 lagging 3 records 0\n\
+                n2 metadata b1 lagging 3 records 0\n\
+                n3 metadata b1 lagging 3 records 0\n";
+    assert_eq!(
+        failback(&format!("{UNDONE}{lags}")),
+        Err(NoPlan::NoEligibleReplica((0..=6).map(partition).collect()))
+    );
     // If the broker lags only after the plan was made, the guard stops the plan.
     let (healthy, policy) = parse(UNDONE);
-    let plan = plan_failback(BrokerId(1), IncidentId(5), &undo(), &healthy, &policy).expect("a plan");
+    let plan =
+        plan_failback(BrokerId(1), IncidentId(5), &undo(), &healthy, &policy).expect("a plan");
     assert_eq!(guard(&plan, None, &healthy, &policy), GuardRuling::Allowed);
     let (stalled, policy) = parse(&format!("{UNDONE}{lags}"));
-    let GuardRuling::Held(objections) = guard(&plan, None, &stalled, &policy) else { panic!("not held") };
-    assert!(objections.contains(&Objection::ClusterStateChanged), "{objections:?}");
+    let GuardRuling::Held(objections) = guard(&plan, None, &stalled, &policy) else {
+        panic!("not held")
+    };
+    assert!(
+        objections.contains(&Objection::ClusterStateChanged),
+        "{objections:?}"
+    );
 }
 
 #[test]
@@ -126,15 +161,43 @@ fn failback_waits_until_the_first_replica_is_stable() {
     let moved = format!("{UNDONE}p6 led b2 of 2,3,1 isr 1,2,3 min 2\n");
     let result = |observations: &str| {
         let (snapshot, policy) = parse(&format!("{moved}{observations}"));
-        plan_failback(BrokerId(1), IncidentId(5), std::slice::from_ref(&original), &snapshot, &policy)
-            .map(|plan| show_plan(&plan))
+        plan_failback(
+            BrokerId(1),
+            IncidentId(5),
+            std::slice::from_ref(&original),
+            &snapshot,
+            &policy,
+        )
+        .map(|plan| show_plan(&plan))
     };
-    let waits = Err(NoPlan::NoEligibleReplica([partition(6)].into_iter().collect()));
-    assert_eq!(result("n1 sees b3 reachable 20s\nn2 sees b3 reachable 299s\n"), waits);
-    assert_eq!(result("n1 sees b3 refused 60ms\nn2 sees b3 late 400s\n"), waits);
+    let waits = Err(NoPlan::NoEligibleReplica(
+        [partition(6)].into_iter().collect(),
+    ));
+    assert_eq!(
+        result("n1 sees b3 reachable 20s\nn2 sees b3 reachable 299s\n"),
+        waits
+    );
+    assert_eq!(
+        result("n1 sees b3 refused 60ms\nn2 sees b3 late 400s\n"),
+        waits
+    );
     let long = "n1 sees b3 reachable 20s\nn2 sees b3 reachable 301s\nn3 sees b3 reachable 301s\n";
-    assert!(result(long).is_ok(), "two of three nodes have seen it as healthy for long enough");
+    assert!(
+        result(long).is_ok(),
+        "two of three nodes have seen it as healthy for long enough"
+    );
     // An operator does not have to wait.
-    let (snapshot, policy) = parse(&format!("{moved}n1 sees b3 reachable 20s\nn2 sees b3 reachable 20s\n"));
-    assert!(plan_undo(IncidentId(5), &Person("ann".to_owned()).into(), &[original], &snapshot, &policy).is_ok());
+    let (snapshot, policy) = parse(&format!(
+        "{moved}n1 sees b3 reachable 20s\nn2 sees b3 reachable 20s\n"
+    ));
+    assert!(
+        plan_undo(
+            IncidentId(5),
+            &Person("ann".to_owned()).into(),
+            &[original],
+            &snapshot,
+            &policy
+        )
+        .is_ok()
+    );
 }

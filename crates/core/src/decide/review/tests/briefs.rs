@@ -12,7 +12,9 @@ use crate::decide::fixture::{parse, partition};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use tanist_model::ids::{BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::plan::{Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition};
+use tanist_model::plan::{
+    Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition,
+};
 use tanist_model::review::{STATEMENTS_MAX, Sign};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
@@ -31,21 +33,32 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
     let target = |number: i32| BrokerId(2 + number % (brokers - 1));
     let mut text: String = (1..=brokers).map(|id| format!("broker b{id}\n")).collect();
     for (number, BrokerId(to)) in (0..partitions).map(|number| (number, target(number))) {
-        text += &format!("p{number} led b1 of 1,{to} isr 1,{to} min 2\nends p{number} 1=100 {to}=90\n");
+        text +=
+            &format!("p{number} led b1 of 1,{to} isr 1,{to} min 2\nends p{number} 1=100 {to}=90\n");
     }
     text.extend((1..=3).map(|node| format!("n{node} sees b1 refused 90ms\n")));
     let (mut snapshot, _) = parse(&text);
     let topology = Arc::make_mut(&mut snapshot.topology);
     topology.cluster = ClusterId(chosen.cluster.clone());
-    topology.topics.values_mut().for_each(|topic| topic.name.clone_from(&chosen.topic));
+    topology
+        .topics
+        .values_mut()
+        .for_each(|topic| topic.name.clone_from(&chosen.topic));
     for (broker, registration) in &mut topology.brokers {
         registration.rack = Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
     }
-    for observation in snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+    for observation in snapshot
+        .reports
+        .values_mut()
+        .flat_map(|received| received.report.brokers.values_mut())
+    {
         observation.listener = Listener(chosen.listener.as_str().into());
     }
     // No writes wait for the broker.
-    snapshot.loads.values_mut().for_each(|load| load.shared_isrs = 0);
+    snapshot
+        .loads
+        .values_mut()
+        .for_each(|load| load.shared_isrs = 0);
     let choice = |number| LeaderChoice {
         partitions: PartitionSet::from_iter([partition(number)]),
         chosen: Some(target(number)),
@@ -63,7 +76,11 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         kind: FindingKind::BrokerCrashed,
         broker: BrokerId(1),
         listener: Some(Listener(chosen.listener.as_str().into())),
-        votes: snapshot.voters.iter().map(|node| (*node, vote.clone())).collect(),
+        votes: snapshot
+            .voters
+            .iter()
+            .map(|node| (*node, vote.clone()))
+            .collect(),
         catch_up: CatchUpResult {
             state: MetadataLagState::Missing,
             records_since_unreachable: 1,
@@ -75,7 +92,11 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         unreachable_brokers: 1,
         unreachable_for: Duration::from_millis(90),
     };
-    (finding, plan((0..partitions).map(choice).collect()), snapshot)
+    (
+        finding,
+        plan((0..partitions).map(choice).collect()),
+        snapshot,
+    )
 }
 
 fn plan(choices: Vec<LeaderChoice>) -> Plan {
@@ -90,32 +111,63 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
     let elect = Step {
         number: 1,
         when: StepCondition::Immediately,
-        action: Action::ReorderAndElect { moves: moves.collect() },
+        action: Action::ReorderAndElect {
+            moves: moves.collect(),
+        },
         preconditions: Vec::new(),
     };
-    let action = Action::Unregister { broker: BrokerId(1) };
+    let action = Action::Unregister {
+        broker: BrokerId(1),
+    };
     Plan {
         parent: None,
         also_failed: [].into(),
-        origin: Origin::Finding { kind: FindingKind::BrokerCrashed, broker: BrokerId(1) },
+        origin: Origin::Finding {
+            kind: FindingKind::BrokerCrashed,
+            broker: BrokerId(1),
+        },
         risk: Risk::Costly,
-        steps: vec![elect, Step { number: 2, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
+        steps: vec![
+            elect,
+            Step {
+                number: 2,
+                when: StepCondition::Immediately,
+                action,
+                preconditions: Vec::new(),
+            },
+        ],
         undo: Vec::new(),
-        records_at_risk: vec![RecordsAtRisk { partitions: PartitionSet::from_iter([partition(0)]), records: Some(17) }],
+        records_at_risk: vec![RecordsAtRisk {
+            partitions: PartitionSet::from_iter([partition(0)]),
+            records: Some(17),
+        }],
         left_in_isr: Vec::new(),
         choices,
     }
 }
 
 fn plain() -> Chosen {
-    Chosen { topic: "t".into(), listener: "l".into(), cluster: "c".into(), racks: ["r0".into(), "r1".into()] }
+    Chosen {
+        topic: "t".into(),
+        listener: "l".into(),
+        cluster: "c".into(),
+        racks: ["r0".into(), "r1".into()],
+    }
 }
 
 /// Compares the prompt for a crash with `expected`, after `change` was applied to the facts.
-fn check(brokers: i32, change: impl FnOnce(&mut Finding, &mut Plan, &mut Snapshot), expected: Expect) {
+fn check(
+    brokers: i32,
+    change: impl FnOnce(&mut Finding, &mut Plan, &mut Snapshot),
+    expected: Expect,
+) {
     let (mut finding, mut plan, mut snapshot) = world(&plain(), brokers, 4);
     change(&mut finding, &mut plan, &mut snapshot);
-    expected.assert_eq(&user_message(&build_brief(Some(&finding), &plan, &snapshot)));
+    expected.assert_eq(&user_message(&build_brief(
+        Some(&finding),
+        &plan,
+        &snapshot,
+    )));
 }
 
 #[test]
@@ -190,12 +242,21 @@ fn prompt_says_which_facts_are_unknown() {
 #[test]
 fn failback_is_described_without_a_finding() {
     let (_, mut plan, mut snapshot) = world(&plain(), 3, 4);
-    plan.origin = Origin::Failback { broker: BrokerId(1), incident: IncidentId(4) };
+    plan.origin = Origin::Failback {
+        broker: BrokerId(1),
+        incident: IncidentId(4),
+    };
     plan.steps.truncate(1);
     plan.records_at_risk.clear();
-    plan.choices.iter_mut().for_each(|choice| choice.chosen = Some(BrokerId(1)));
+    plan.choices
+        .iter_mut()
+        .for_each(|choice| choice.chosen = Some(BrokerId(1)));
     for received in snapshot.reports.values_mut() {
-        received.report.brokers.values_mut().for_each(|seen| seen.reachability = Reachability::Reachable);
+        received
+            .report
+            .brokers
+            .values_mut()
+            .for_each(|seen| seen.reachability = Reachability::Reachable);
     }
     expect![[r#"
         Plan: make B1 lead again.
@@ -231,8 +292,15 @@ fn long_prompt_drops_neutral_statements_first() {
     let supporting = vec![S::LagsInMetadata { broker }; 8];
     let opposing = vec![S::ClientsWrite { broker }; 7];
     let kept = super::super::brief::prioritize([neutral, opposing, supporting].concat());
-    let with = |sign| kept.iter().filter(|statement| statement.sign() == sign).count();
-    assert_eq!((kept.len(), with(Sign::Neutral), with(Sign::Against)), (STATEMENTS_MAX, 0, 7));
+    let with = |sign| {
+        kept.iter()
+            .filter(|statement| statement.sign() == sign)
+            .count()
+    };
+    assert_eq!(
+        (kept.len(), with(Sign::Neutral), with(Sign::Against)),
+        (STATEMENTS_MAX, 0, 7)
+    );
 }
 
 /// Names that look like JSON, instructions or control characters.

@@ -17,19 +17,25 @@ const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
 /// How long a broker must lag before its disk counts as stalled.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 
-/// A log counts as busy at some time if it has grown within this time before. That covers two regular readings.
+/// A log counts as busy at some time if it has grown within this time before. That covers two
+/// regular readings.
 const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
 
 /// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
 const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
 
-/// Writes count as stopped if they had flowed steadily for the first time, and have been missing for the second. Producers with
-/// little traffic leave single partitions out for many seconds.
-const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL.saturating_mul(4).saturating_sub(COPIED_WITHIN);
-pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2).saturating_sub(COPIED_WITHIN);
+/// Writes count as stopped if they had flowed steadily for the first time, and have been missing
+/// for the second. Producers with little traffic leave single partitions out for many seconds.
+const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL
+    .saturating_mul(4)
+    .saturating_sub(COPIED_WITHIN);
+pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL
+    .saturating_mul(2)
+    .saturating_sub(COPIED_WITHIN);
 
-/// A broker reads no further request of a producer with acks=all while one waits, so its logs soon stop growing. Producers that
-/// write rarely can still add this many records. More of them, in logs that keep growing, come from producers with acks=1.
+/// A broker reads no further request of a producer with acks=all while one waits, so its logs soon
+/// stop growing. Producers that write rarely can still add this many records. More of them, in logs
+/// that keep growing, come from producers with acks=1.
 const WAITING_RECORDS_MAX: u64 = 1000;
 
 /// What this node holds against a broker.
@@ -64,17 +70,22 @@ impl LagEpisode {
     }
 }
 
-/// Returns whether clients wrote to a replica so often before this time that a second without a record is no chance.
+/// Returns whether clients wrote to a replica so often before this time that a second without a
+/// record is no chance.
 pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
-    replica.growth.grew_fast_after.is_some_and(|after| after >= before.minus(BUSY_WITHIN))
+    replica
+        .growth
+        .grew_fast_after
+        .is_some_and(|after| after >= before.minus(BUSY_WITHIN))
 }
 
 /// Judges a broker that lags in the metadata log.
 ///
-/// It lags if it cannot store that log, or if it cannot reach the controllers. In the second case, it still serves clients, and
-/// Kafka fences it by itself, so a failover would only interrupt them. Two signs tell the cases apart, and both must agree: the
-/// broker still passes requests on to the controller, and none of its logs grows any more. Without busy logs, the second sign is
-/// missing, but then no client waits either.
+/// It lags if it cannot store that log, or if it cannot reach the controllers. In the second case,
+/// it still serves clients, and Kafka fences it by itself, so a failover would only interrupt them.
+/// Two signs tell the cases apart, and both must agree: the broker still passes requests on to the
+/// controller, and none of its logs grows any more. Without busy logs, the second sign is missing,
+/// but then no client waits either.
 pub(super) fn stalled_disk(
     broker: BrokerId,
     lag: LagEpisode,
@@ -82,19 +93,32 @@ pub(super) fn stalled_disk(
     readings: &Readings,
 ) -> Option<GrayEvidence> {
     // If its link to the controllers has just been repaired, it needs a moment to catch up.
-    let reaches_controller = lag.forwards_since.is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
+    let reaches_controller = lag
+        .forwards_since
+        .is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
     if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
         return None;
     }
     // The page cache can take records for a while after the lag has begun.
-    let grows = |replica: ReplicaLogEnd| replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER;
+    let grows = |replica: ReplicaLogEnd| {
+        replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER
+    };
     if readings.replicas_of(broker).any(grows) {
         return None;
     }
-    let is_unreadable = readings.broker_probe_errors.get(&(ProbeKind::Offsets, broker)) == Some(&ProbeError::NoAnswer);
-    let stands_still = |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && STILL_MIN <= replica.still_for();
-    let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.began_at));
-    let partitions = busy.filter(|replica| is_unreadable || stands_still(replica)).count();
+    let is_unreadable = readings
+        .broker_probe_errors
+        .get(&(ProbeKind::Offsets, broker))
+        == Some(&ProbeError::NoAnswer);
+    let stands_still = |replica: &ReplicaLogEnd| {
+        lag.since <= replica.requested_at && STILL_MIN <= replica.still_for()
+    };
+    let busy = readings
+        .replicas_of(broker)
+        .filter(|replica| was_busy(replica, lag.began_at));
+    let partitions = busy
+        .filter(|replica| is_unreadable || stands_still(replica))
+        .count();
     (0 < partitions).then_some(GrayEvidence {
         kind: FindingKind::DiskStalled,
         since: lag.since,
@@ -106,53 +130,92 @@ pub(super) fn stalled_disk(
 
 /// Judges the brokers because of which high watermarks have stood still for seconds.
 ///
-/// Only partitions count that have no other reason for it. A throttle also slows down followers that are in sync, and one for a
-/// new reassignment may not have been read yet. A leader also waits for a replica that is about to join the ISR. Only the time
-/// after `settled_at` counts, which is `None` while a broker of the partition does not answer. Who is to blame comes from
-/// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and people get an alert instead.
+/// Only partitions count that have no other reason for it. A throttle also slows down followers
+/// that are in sync, and one for a new reassignment may not have been read yet. A leader also waits
+/// for a replica that is about to join the ISR. Only the time after `settled_at` counts, which is
+/// `None` while a broker of the partition does not answer. Who is to blame comes from
+/// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and
+/// people get an alert instead.
 pub(super) fn replication_failures(
     now: Timestamp,
     readings: &Readings,
     settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
 ) -> BTreeMap<BrokerId, GrayEvidence> {
-    let Some(topology) = readings.topology() else { return BTreeMap::new() };
+    let Some(topology) = readings.topology() else {
+        return BTreeMap::new();
+    };
     let throttled = maybe_throttled(readings);
-    let has_no_other_reason =
-        |waiting @ WaitingPartition { id, partition, confirmed_at, .. }: &WaitingPartition<'_>| {
-            let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
-            !throttled.contains(&id.topic)
-                && !partition.reassigning
-                && !partition.replicas.iter().any(may_join)
-                && settled_at(waiting).is_some_and(|at| confirmed_at.since(at) >= STOPPED_AFTER)
-        };
-    let waiting: Vec<WaitingPartition<'_>> = readings.partitions_that_wait().filter(has_no_other_reason).collect();
+    let has_no_other_reason = |waiting @ WaitingPartition {
+                                   id,
+                                   partition,
+                                   confirmed_at,
+                                   ..
+                               }: &WaitingPartition<'_>| {
+        let may_join =
+            |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
+        !throttled.contains(&id.topic)
+            && !partition.reassigning
+            && !partition.replicas.iter().any(may_join)
+            && settled_at(waiting).is_some_and(|at| confirmed_at.since(at) >= STOPPED_AFTER)
+    };
+    let waiting: Vec<WaitingPartition<'_>> = readings
+        .partitions_that_wait()
+        .filter(has_no_other_reason)
+        .collect();
     if waiting.is_empty() {
         return BTreeMap::new();
     }
     let culprits = FreshFailures::of([], readings).culprits;
-    let slow =
-        culprits.followers.iter().filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting, readings)?)));
+    let slow = culprits
+        .followers
+        .iter()
+        .filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting, readings)?)));
     let cut_off = culprits.leaders.iter();
-    let cut_off = cut_off
-        .filter_map(|broker| Some((*broker, followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?)));
-    // A broker that is cut off in both directions is both. It loses its leadership first, and is then a slow follower.
+    let cut_off = cut_off.filter_map(|broker| {
+        Some((
+            *broker,
+            followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?,
+        ))
+    });
+    // A broker that is cut off in both directions is both. It loses its leadership first, and is
+    // then a slow follower.
     slow.chain(cut_off).collect()
 }
 
 /// The broker alone holds back the high watermarks of at least two leaders.
 ///
-/// If it is the only follower of a partition, the leader can be the cause as well. So another broker must copy from that leader.
-fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &Readings) -> Option<GrayEvidence> {
-    let mut held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
-    let stopped_at = held_back.iter().map(|waiting| waiting.since).min()?.plus(COPIED_WITHIN);
+/// If it is the only follower of a partition, the leader can be the cause as well. So another
+/// broker must copy from that leader.
+fn slow_follower(
+    broker: BrokerId,
+    waiting: &[WaitingPartition<'_>],
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    let mut held_back: Vec<_> = waiting
+        .iter()
+        .filter(|waiting| waiting.followers == [broker])
+        .collect();
+    let stopped_at = held_back
+        .iter()
+        .map(|waiting| waiting.since)
+        .min()?
+        .plus(COPIED_WITHIN);
     let others = readings.log_ends.keys().filter(|other| **other != broker);
-    let copied: BTreeSet<BrokerId> =
-        others.flat_map(|other| readings.copied_by(*other, stopped_at)).map(|(_, leader)| leader).collect();
+    let copied: BTreeSet<BrokerId> = others
+        .flat_map(|other| readings.copied_by(*other, stopped_at))
+        .map(|(_, leader)| leader)
+        .collect();
     held_back.retain(|WaitingPartition { partition, .. }| {
-        partition.isr.len() > 2 || partition.leader.is_some_and(|leader| copied.contains(&leader))
+        partition.isr.len() > 2
+            || partition
+                .leader
+                .is_some_and(|leader| copied.contains(&leader))
     });
 
-    let leaders: BTreeSet<_> = held_back.iter().map(|waiting| waiting.partition.leader).collect();
+    let leaders: BTreeSet<_> = held_back
+        .iter()
+        .map(|waiting| waiting.partition.leader)
+        .collect();
     let since = held_back.iter().map(|waiting| waiting.since).min()?;
     let judgement = GrayEvidence {
         kind: FindingKind::SlowFollower,
@@ -166,8 +229,9 @@ fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &
 
 /// At least two followers wait in vain for the broker, and no follower copies from it.
 ///
-/// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise, the network between all
-/// brokers may have failed. A failover would then help no client, and would lose the records that only this leader has.
+/// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise,
+/// the network between all brokers may have failed. A failover would then help no client, and would
+/// lose the records that only this leader has.
 fn followers_cut_off(
     broker: BrokerId,
     waiting: &[WaitingPartition<'_>],
@@ -175,63 +239,130 @@ fn followers_cut_off(
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
-    let led: Vec<_> = waiting.iter().filter(|waiting| waiting.partition.leader == Some(broker)).collect();
-    let followers: BTreeSet<BrokerId> = led.iter().flat_map(|waiting| &waiting.followers).copied().collect();
+    let led: Vec<_> = waiting
+        .iter()
+        .filter(|waiting| waiting.partition.leader == Some(broker))
+        .collect();
+    let followers: BTreeSet<BrokerId> = led
+        .iter()
+        .flat_map(|waiting| &waiting.followers)
+        .copied()
+        .collect();
     let since = led.iter().map(|waiting| waiting.since).min()?;
     let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
-        readings.copied_by(follower, since.plus(COPIED_WITHIN)).map(|(_, leader)| leader).collect()
+        readings
+            .copied_by(follower, since.plus(COPIED_WITHIN))
+            .map(|(_, leader)| leader)
+            .collect()
     };
-    let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
-    let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
+    let is_copied = readings
+        .log_ends
+        .keys()
+        .any(|follower| sources(*follower).contains(&broker));
+    let is_certain = followers
+        .iter()
+        .all(|follower| !sources(*follower).is_empty());
 
-    // A follower that fails with other leaders too is the more likely cause, unless it does copy, and these are cut off themselves.
-    let is_excused = |leader: &BrokerId| *leader == broker || is_certain && blamed_leaders.contains(leader);
-    if readings.broken_pairs().iter().any(|(leader, follower)| !is_excused(leader) && followers.contains(follower)) {
+    // A follower that fails with other leaders too is the more likely cause, unless it does copy,
+    // and these are cut off themselves.
+    let is_excused =
+        |leader: &BrokerId| *leader == broker || is_certain && blamed_leaders.contains(leader);
+    if readings
+        .broken_pairs()
+        .iter()
+        .any(|(leader, follower)| !is_excused(leader) && followers.contains(follower))
+    {
         return None;
     }
 
     let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
-    let added_records = led.iter().map(|waiting| waiting.added_records).fold(0, u64::saturating_add);
-    let acks_one_records = if added_records > WAITING_RECORDS_MAX { added_records } else { 0 };
-    let judgement =
-        GrayEvidence { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain, acks_one_records };
+    let added_records = led
+        .iter()
+        .map(|waiting| waiting.added_records)
+        .fold(0, u64::saturating_add);
+    let acks_one_records = if added_records > WAITING_RECORDS_MAX {
+        added_records
+    } else {
+        0
+    };
+    let judgement = GrayEvidence {
+        kind: FindingKind::FollowersCutOff,
+        since,
+        partitions: led.len(),
+        is_certain,
+        acks_one_records,
+    };
     (2 <= followers.len() && !is_copied && is_due).then_some(judgement)
 }
 
-/// Judges whether clients have stopped writing to a broker, after a regular reading of its log ends.
+/// Judges whether clients have stopped writing to a broker, after a regular reading of its log
+/// ends.
 ///
-/// Tanist cannot see what clients see: they may use another address or another network. But if all busy partitions of one
-/// leader stop together, while other leaders still get records of the same topics, the clients probably cannot reach it. The
-/// producers may also just have stopped, so this is never certain.
-pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readings) -> Option<GrayEvidence> {
-    let written = || readings.replicas_of(broker).filter(|replica| replica.growth.grew_after.is_some());
+/// Tanist cannot see what clients see: they may use another address or another network. But if all
+/// busy partitions of one leader stop together, while other leaders still get records of the same
+/// topics, the clients probably cannot reach it. The producers may also just have stopped, so this
+/// is never certain.
+pub(super) fn stopped_writes(
+    broker: BrokerId,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    let written = || {
+        readings
+            .replicas_of(broker)
+            .filter(|replica| replica.growth.grew_after.is_some())
+    };
     let led = || written().filter(|replica| leader_of(&replica.id, readings) == Some(broker));
     if led().any(|replica| replica.still_for() < WRITES_STOPPED_AFTER) {
         return None;
     }
     let since = led().map(|replica| replica.growth.still_since).max()?;
     let has_stopped_with_others = |replica: &ReplicaLogEnd| {
-        let was_steady = STEADY_WRITES_MIN <= replica.growth.still_since.since(replica.growth.steady_since);
+        let was_steady = STEADY_WRITES_MIN
+            <= replica
+                .growth
+                .still_since
+                .since(replica.growth.steady_since);
         was_steady && was_busy(replica, since)
     };
-    let stopped: Vec<PartitionId> = led().filter(has_stopped_with_others).map(|replica| replica.id).collect();
+    let stopped: Vec<PartitionId> = led()
+        .filter(has_stopped_with_others)
+        .map(|replica| replica.id)
+        .collect();
     if stopped.len() < 2 {
         return None;
     }
     // Writes also stop if they wait for followers, or if Kafka refuses them.
     let topology = readings.topology()?;
-    let is_whole = |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.is_fully_in_sync());
+    let is_whole = |id: &PartitionId| {
+        topology
+            .partitions
+            .get(id)
+            .is_some_and(|partition| partition.is_fully_in_sync())
+    };
     let throttled = maybe_throttled(readings);
-    if !stopped.iter().all(|id| is_whole(id) && !throttled.contains(&id.topic))
-        || readings.uncopied_records().any(|uncopied| uncopied.leader == broker)
+    if !stopped
+        .iter()
+        .all(|id| is_whole(id) && !throttled.contains(&id.topic))
+        || readings
+            .uncopied_records()
+            .any(|uncopied| uncopied.leader == broker)
     {
         return None;
     }
     let recently = now.minus(BUSY_WITHIN).max(since);
-    let others = readings.log_ends.keys().flat_map(|other| readings.replicas_of(*other));
-    let written: BTreeSet<TopicId> =
-        others.filter(|replica| replica.has_grown_after(recently)).map(|replica| replica.id.topic).collect();
-    let partitions = stopped.iter().filter(|id| written.contains(&id.topic)).count();
+    let others = readings
+        .log_ends
+        .keys()
+        .flat_map(|other| readings.replicas_of(*other));
+    let written: BTreeSet<TopicId> = others
+        .filter(|replica| replica.has_grown_after(recently))
+        .map(|replica| replica.id.topic)
+        .collect();
+    let partitions = stopped
+        .iter()
+        .filter(|id| written.contains(&id.topic))
+        .count();
     (2 <= partitions).then_some(GrayEvidence {
         kind: FindingKind::ClientWritesStopped,
         since,
@@ -242,7 +373,11 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
 }
 
 fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
-    readings.throttled_topics().copied().chain(readings.moving_partitions().iter().map(|id| id.topic)).collect()
+    readings
+        .throttled_topics()
+        .copied()
+        .chain(readings.moving_partitions().iter().map(|id| id.topic))
+        .collect()
 }
 
 pub(super) fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
