@@ -84,7 +84,8 @@ pub fn main() -> ExitStatus {
             );
         }
     };
-    let (style, out) = (OutputStyle::for_stdout(output), &mut std::io::stdout());
+    let style = OutputStyle::for_stdout(output);
+    let out = &mut std::io::stdout();
     let result = runtime.block_on(async {
         match command {
             Command::CheckConfig(file) => check_config(&file, output),

@@ -94,7 +94,8 @@ pub(super) async fn run_demo(
     if std::io::stdout().is_terminal() {
         open_browser(&browser.address);
     }
-    let (mut typed, mut has_input) = (read_stdin_lines(), true);
+    let mut typed = read_stdin_lines();
+    let mut has_input = true;
     let mut stop = std::pin::pin!(stop_signal()?);
     let mut ticks = tokio::time::interval(TICK_INTERVAL);
     let mut seen = clock::now();

@@ -253,7 +253,8 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             LedgerEvent::ProposalDropped => self.step(Event::ProposalDropped),
             LedgerEvent::InstallSnapshot { index, state } => match State::decode_snapshot(&state) {
                 Ok(state) => {
-                    let (me, head) = (self.controller.me(), state.head);
+                    let me = self.controller.me();
+                    let head = state.head;
                     for effect in self.controller.install_state(state) {
                         self.execute(effect);
                     }
@@ -378,7 +379,8 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         match effect {
             Effect::Propose(entries) => self.ports.ledger.propose(entries),
             Effect::StoreRecord(record) => {
-                let (me, head) = (self.controller.me(), record.head);
+                let me = self.controller.me();
+                let head = record.head;
                 self.publish_audit_head(me, head);
                 // The receiver lives as long as the process.
                 let _ = self.outputs.history.send(HistoryUpdate::Record(record));

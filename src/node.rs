@@ -166,7 +166,8 @@ pub(super) async fn run_node(
     // Bind the socket first, so that a second node with the same settings fails before it opens any
     // files.
     let socket = SocketServer::bind(&settings.api.socket).await?;
-    let (me, data_dir) = (settings.node.id, &settings.node.data_dir);
+    let me = settings.node.id;
+    let data_dir = &settings.node.data_dir;
     let peers: Vec<NodeId> = settings.other_peers().map(|peer| peer.id).collect();
     let (started, checkpoint) = start_ledger(settings, &cluster).await?;
     let identity = Identity {
@@ -362,7 +363,8 @@ pub(super) async fn run_node(
         .await;
     }));
     let addresses = Box::new(move || {
-        let (watched, all) = (client.brokers(), client.network.addresses());
+        let watched = client.brokers();
+        let all = client.network.addresses();
         let addresses = all.into_iter().filter(|(id, _)| watched.contains(id));
         addresses
             .map(|(id, address)| (id, (address.host, address.port)))
@@ -371,12 +373,14 @@ pub(super) async fn run_node(
     let pages = MonitoringPages::new(Arc::clone(&handler), addresses, settings.metrics.topics);
     let answering = tokio::spawn(answer_about_replicas(handler, requests_to_monitor));
     let (stop_api, api_stopped) = oneshot::channel::<()>();
-    let (mut access, mut site) = (access(settings, people), site_options(settings));
+    let mut access = access(settings, people);
+    let mut site = site_options(settings);
     if let Some(Watching {
         token, arguments, ..
     }) = watching
     {
-        (access.start_token, site.watch_arguments) = (Some(token), Some(arguments));
+        access.start_token = Some(token);
+        site.watch_arguments = Some(arguments);
         http = http.with_private_metrics(access.clone());
     }
     let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));

@@ -43,10 +43,8 @@ impl RunningDemo {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the binary starts");
-        let (input, out) = (
-            child.stdin.take(),
-            child.stdout.take().expect("it is piped"),
-        );
+        let input = child.stdin.take();
+        let out = child.stdout.take().expect("it is piped");
         let (send, output) = channel();
         std::thread::spawn(move || {
             BufReader::new(out)

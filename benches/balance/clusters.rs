@@ -82,7 +82,8 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
             break;
         }
         let traffic = numbers.factor(spec.traffic);
-        let (retention_seconds, consumers) = (3600 << numbers.below(8), numbers.below(4));
+        let retention_seconds = 3600 << numbers.below(8);
+        let consumers = numbers.below(4);
         for (number, _) in (0..).zip(0..=numbers.below(64)) {
             let bytes_in_per_sec = traffic * numbers.factor(spec.traffic) / 10;
             partitions.push(PlacedPartition {

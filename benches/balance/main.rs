@@ -117,8 +117,8 @@ fn main() -> anyhow::Result<()> {
                 }
             }
         };
-        let (leaders_plan, replicas_plan) =
-            (plan(BalanceGoal::Leaders)?, plan(BalanceGoal::Replicas)?);
+        let leaders_plan = plan(BalanceGoal::Leaders)?;
+        let replicas_plan = plan(BalanceGoal::Replicas)?;
         let (advice, advice_time) = measure(|| {
             advise(
                 &known,
@@ -209,7 +209,8 @@ fn row(
     };
     let permille = u128::from(balance.copied_bytes()) * 1000
         / cluster.partitions.iter().map(size).sum::<u128>().max(1);
-    let (percents, changed) = (percents(balance, true), balance.moves.len());
+    let percents = percents(balance, true);
+    let changed = balance.moves.len();
     let copied = format!("{}.{} %", permille / 10, permille % 10);
     let text = |(search, plan): (Duration, Duration)| {
         format!(" {} ms | {} ms", search.as_millis(), plan.as_millis())

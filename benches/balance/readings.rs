@@ -73,7 +73,8 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             }
         }
         for (broker, replica_bytes) in replica_bytes {
-            let (sent_at, dirs) = (Timestamp(second * SECOND.0), Vec::new());
+            let sent_at = Timestamp(second * SECOND.0);
+            let dirs = Vec::new();
             note(Fact::LogDirs(LogDirsReading {
                 broker,
                 sent_at,

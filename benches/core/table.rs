@@ -35,7 +35,8 @@ pub(super) fn write() -> anyhow::Result<()> {
         mode: Mode::Auto,
         ..Policy::default()
     };
-    let (mut lines, mut rows) = (String::new(), header());
+    let mut lines = String::new();
+    let mut rows = header();
     for (layout_name, layout) in LAYOUTS {
         let measured = PARTITION_COUNTS
             .iter()
@@ -114,10 +115,8 @@ fn row(layout_name: &str, cells: &[TableCell]) -> String {
 /// Prints a table, and writes it between the markers with this name in BENCHMARKS.md.
 pub(super) fn replace_table(name: &str, rows: &str) -> anyhow::Result<()> {
     print!("{rows}");
-    let (begin, end) = (
-        format!("<!-- {name}: written by make bench -->"),
-        format!("<!-- end of {name} -->"),
-    );
+    let begin = format!("<!-- {name}: written by make bench -->");
+    let end = format!("<!-- end of {name} -->");
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
     let old =
         fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;

@@ -46,7 +46,8 @@ pub(super) fn write() -> anyhow::Result<()> {
     let traffic = (0..TOPICS)
         .map(|number| (TopicId(number.to_be_bytes()), Some(1)))
         .collect();
-    let (mut trends, before) = (Trends::default(), memory_mb("VmRSS:")?);
+    let mut trends = Trends::default();
+    let before = memory_mb("VmRSS:")?;
     for wall_ms in (0..).take(POINTS).map(|step| step * STEP_MS) {
         trends.note_groups(&groups, wall_ms);
         trends.note_topics(&traffic, wall_ms);

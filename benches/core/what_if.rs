@@ -123,10 +123,9 @@ pub(super) fn write() -> anyhow::Result<()> {
             0,
         )
     };
-    let (cluster, mut rows) = (
-        take(),
-        "| | CPU time | peak memory of the process |\n| --- | ---: | ---: |\n".to_owned(),
-    );
+    let cluster = take();
+    let mut rows =
+        "| | CPU time | peak memory of the process |\n| --- | ---: | ---: |\n".to_owned();
     let mut measure = |name: &str, work: &dyn Fn() -> anyhow::Result<()>| -> anyhow::Result<()> {
         // This resets the peak.
         fs::write("/proc/self/clear_refs", "5")?;

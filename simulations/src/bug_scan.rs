@@ -151,7 +151,8 @@ impl BugScan {
         let commands = match reproducer {
             Reproducer::Scenario(name) => commands_of(self.scenarios.get(name)?).ok()?,
             Reproducer::Seed(seed) => {
-                let (seed, span) = (*seed, self.span);
+                let seed = *seed;
+                let span = self.span;
                 let plan = RandomWorld {
                     seed,
                     span,
@@ -239,7 +240,9 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
             || "-".to_owned(),
             |(seed, number)| format!("{seed} ({number})"),
         );
-        let (name, what, number) = (row.bug.name(), row.bug.what(), &row.invariant);
+        let name = row.bug.name();
+        let what = row.bug.what();
+        let number = &row.invariant;
         let _ = writeln!(
             text,
             "| `{name}` | {what} | {number} | {place} | {alone} | {random} |"

@@ -272,7 +272,8 @@ impl Consumer {
                 },
                 known,
             ) if known <= Some(*leader_epoch) => {
-                (self.leader, self.epoch) = (Some(*leader), Some(*leader_epoch));
+                self.leader = Some(*leader);
+                self.epoch = Some(*leader_epoch);
                 Vec::new()
             }
             // Another broker may know the leader.

@@ -405,10 +405,8 @@ impl Demo {
         let Some(world) = self.player.world() else {
             return String::new();
         };
-        let (changes, lost) = (
-            world.statistics().change_requests,
-            world.kafka().truth().lost_ranges().len(),
-        );
+        let changes = world.statistics().change_requests;
+        let lost = world.kafka().truth().lost_ranges().len();
         let seconds = world.now().since(Timestamp(0)).as_secs();
         let lost = if lost == 0 {
             "No acknowledged record was lost".to_owned()

@@ -127,8 +127,10 @@ mod tests {
 
     #[test]
     fn people_keep_an_alert_until_all_senders_drop_it() {
-        let (mut inbox, now) = (Inbox::default(), Timestamp(0));
-        let (one, other) = (alert("a", "one"), alert("b", "other"));
+        let mut inbox = Inbox::default();
+        let now = Timestamp(0);
+        let one = alert("a", "one");
+        let other = alert("b", "other");
         assert_eq!(
             inbox.receive(now, NodeId(1), Some(vec![one.clone()])),
             [AlertMessage::Begun(one.clone())]
@@ -144,7 +146,8 @@ mod tests {
             [AlertMessage::Begun(other.clone())]
         );
         assert_eq!(inbox.receive(now, NodeId(3), Some(vec![one.clone()])), []);
-        let (changed, ended) = (alert("b", "changed"), AlertMessage::Ended(one.clone()));
+        let changed = alert("b", "changed");
+        let ended = AlertMessage::Ended(one.clone());
         let list = Some(vec![changed.clone()]);
         assert_eq!(
             inbox.receive(now, NodeId(2), list),

@@ -139,7 +139,8 @@ impl KafkaRunner {
         } else {
             within
         };
-        let (actuator, bug) = (Arc::clone(&self.actuator), self.bug);
+        let actuator = Arc::clone(&self.actuator);
+        let bug = self.bug;
         self.tasks.spawn(operation.0, async move {
             let mut result = match step.action {
                 Action::Isolate { .. } => Applied {

@@ -154,10 +154,8 @@ impl Network for SimulatedNetwork {
             Peer::Broker(id) => id,
             Peer::Bootstrap(index) => self.bootstrap.get(index).copied().unwrap_or(BrokerId(0)),
         };
-        let (number, (sender, usable)) = (
-            self.last_connection.fetch_add(1, Ordering::Relaxed),
-            oneshot::channel(),
-        );
+        let number = self.last_connection.fetch_add(1, Ordering::Relaxed);
+        let (sender, usable) = oneshot::channel();
         let connection = SimulatedConnection {
             number,
             broker,
@@ -195,11 +193,9 @@ impl Network for SimulatedNetwork {
         request: Request,
         within: Duration,
     ) -> Result<Reply, CallError> {
-        let (broker, sent_at, wants_topics) = (
-            connection.broker,
-            self.now(),
-            matches!(request, Request::TopicSettings(_)),
-        );
+        let broker = connection.broker;
+        let sent_at = self.now();
+        let wants_topics = matches!(request, Request::TopicSettings(_));
         let mut led_partitions = Vec::new();
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
@@ -251,7 +247,8 @@ impl Network for SimulatedNetwork {
                         volume_bytes: None,
                         cordoned: dirs.cordoned,
                     };
-                    let (replica_bytes, replica_dirs) = (dirs.replica_bytes, BTreeMap::new());
+                    let replica_bytes = dirs.replica_bytes;
+                    let replica_dirs = BTreeMap::new();
                     Reply::LogDirs(LogDirsReading {
                         broker,
                         sent_at,

@@ -78,7 +78,8 @@ struct OutageTimes {
 impl OutageMeter {
     pub(crate) fn new(kafka: &Kafka, now: Timestamp) -> Self {
         let resolution = resolution(kafka.truth().partitions().count());
-        let (leaderless, refusing) = (OutageTimes::default(), OutageTimes::default());
+        let leaderless = OutageTimes::default();
+        let refusing = OutageTimes::default();
         let mut meter = Self {
             resolution,
             changes_seen: kafka.availability_version(),

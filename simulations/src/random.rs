@@ -70,7 +70,8 @@ impl RandomWorld {
     pub fn settings(&self) -> WorldSettings {
         let mut rng = SimRng::for_purpose(self.seed, "setting");
         let versions = [Version::V4_4, Version::V4_3, Version::V4_1, Version::V3_9];
-        let (usual, rare) = (WorldSettings::default(), RareSettings::draw(self));
+        let usual = WorldSettings::default();
+        let rare = RareSettings::draw(self);
         let version = rng.choose(&versions).copied().unwrap_or(Version::V4_3);
         WorldSettings {
             seed: self.seed,

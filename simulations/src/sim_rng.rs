@@ -43,7 +43,8 @@ impl SimRng {
 
     pub fn duration_in(&mut self, range: (Duration, Duration)) -> Duration {
         let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
-        let (least, most) = (micros(range.0), micros(range.1));
+        let least = micros(range.0);
+        let most = micros(range.1);
         let width = most.saturating_sub(least).saturating_add(1);
         Duration::from_micros(least.saturating_add(self.below(width)))
     }

@@ -158,7 +158,8 @@ fn consumers_do_not_change_the_run() {
         run(&mut world, 15);
         (world.trace(), world.statistics(), world.nothing_lost())
     };
-    let ((alone, without, _), (beside, with, whole)) = (play(false), play(true));
+    let (alone, without, _) = play(false);
+    let (beside, with, whole) = play(true);
     assert_eq!(alone, beside);
     assert!(0 < with.lost_acks_one, "records that only b1 had");
     assert!(100 < with.reads && whole, "{with:?}");

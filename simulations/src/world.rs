@@ -268,7 +268,8 @@ impl World {
         is_wanted: impl Fn(&TimelineEvent) -> bool,
         span: Duration,
     ) -> Result<bool, Violation> {
-        let (end, known) = (self.now.plus(span), self.timeline.len());
+        let end = self.now.plus(span);
+        let known = self.timeline.len();
         while self.now < end {
             let next = [self.event_queue.next_at(), self.kafka.next_due()]
                 .into_iter()
@@ -289,7 +290,8 @@ impl World {
 
     fn run_until(&mut self, end: Timestamp) -> Result<(), Violation> {
         loop {
-            let (node_due, kafka_due) = (self.event_queue.next_at(), self.kafka.next_due());
+            let node_due = self.event_queue.next_at();
+            let kafka_due = self.kafka.next_due();
             if let Some(at) = self
                 .consumers_due(node_due, kafka_due)
                 .filter(|at| *at <= end)
@@ -439,10 +441,8 @@ impl World {
     }
 
     pub fn statistics(&self) -> Statistics {
-        let (reads, lost_acks_one) = (
-            self.consumers.fetches(),
-            self.kafka.truth().lost_unreplicated(),
-        );
+        let reads = self.consumers.fetches();
+        let lost_acks_one = self.kafka.truth().lost_unreplicated();
         Statistics {
             reads,
             lost_acks_one,

@@ -72,8 +72,8 @@ pub type KafkaActuator = StepSender<TcpNetwork>;
 impl KafkaProbe {
     /// Starts to observe. Call this within a tokio runtime.
     pub fn start(options: KafkaOptions) -> Self {
-        let ((sender, observations), stop) =
-            (mpsc::channel(OBSERVATIONS_MAX), CancellationToken::new());
+        let (sender, observations) = mpsc::channel(OBSERVATIONS_MAX);
+        let stop = CancellationToken::new();
         let intervals = options.intervals;
         let client = Client::new(
             TcpNetwork::new(options, sender, stop.clone()),

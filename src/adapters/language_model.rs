@@ -63,7 +63,8 @@ struct Writing {
 impl LanguageModel {
     /// Prepares the connection without sending anything yet.
     pub fn new(options: ModelOptions) -> Result<Self, ModelError> {
-        let (client, format) = (connect(&options)?, AtomicUsize::new(0));
+        let client = connect(&options)?;
+        let format = AtomicUsize::new(0);
         Ok(Self {
             client,
             options,
@@ -105,7 +106,8 @@ impl LanguageModel {
 
     fn begin_message(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> Writing {
         let (sender, progress) = watch::channel(ModelTurn::Writing(String::new()));
-        let (model, after) = (Arc::clone(self), messages.to_vec());
+        let model = Arc::clone(self);
+        let after = messages.to_vec();
         let task = tokio::spawn(async move {
             let written = timeout(CHAT_TIMEOUT, model.write_message(&after, &tools, &sender)).await;
             sender.send_replace(

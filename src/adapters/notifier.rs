@@ -180,7 +180,8 @@ pub async fn send_sample(
     notification: Notification,
 ) -> Result<(), DeliveryError> {
     let now_wall_ms = clock::wall_ms();
-    let (deliveries, ended_wall_ms) = (BTreeMap::new(), None);
+    let deliveries = BTreeMap::new();
+    let ended_wall_ms = None;
     let mut alert = SentAlert {
         notification,
         version: 1,
@@ -224,7 +225,8 @@ async fn follow(
             }
             _ = checks.tick() => {}
         }
-        let (now, now_wall_ms) = (clock::now(), clock::wall_ms());
+        let now = clock::now();
+        let now_wall_ms = clock::wall_ms();
         let active = notifications.borrow_and_update().clone();
         shared.send_if_modified(|shared| {
             let before = shared.clone();

@@ -51,7 +51,8 @@ mod tests {
         let hosts = ["tanist-1", "tanist-2", "tanist-3"].map(str::to_owned);
         let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
         create(&hosts, folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
-        let (authority, node) = (read(AUTHORITY), read("node-2.crt"));
+        let authority = read(AUTHORITY);
+        let node = read("node-2.crt");
         create(&hosts, folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
         assert_eq!(read(AUTHORITY), authority);
         assert_ne!(read("node-2.crt"), node);

@@ -171,7 +171,8 @@ mod tests {
             style: Style::plain(200),
             terminal_lines: None,
         };
-        let (mut out, lines) = (Vec::new(), typed.iter().map(|line| Ok((*line).to_owned())));
+        let mut out = Vec::new();
+        let lines = typed.iter().map(|line| Ok((*line).to_owned()));
         chat(&mut node, lines, Prompt::Hidden, style, &mut out)
             .await
             .unwrap();
@@ -180,10 +181,8 @@ mod tests {
 
     #[tokio::test]
     async fn model_looks_things_up_and_answers() {
-        let (endless, thorough) = (
-            "> status\n".repeat(20),
-            "> status\n".repeat(CALLS_MAX) + "Now I know.",
-        );
+        let endless = "> status\n".repeat(20);
+        let thorough = "> status\n".repeat(CALLS_MAX) + "Now I know.";
         // What the model does, what the chat must show, and how many requests the node gets.
         let cases: [(&str, &str, usize); 25] = [
             (

@@ -35,7 +35,8 @@ pub(super) async fn send(
         why: error.to_string(),
     };
     let failed = |error: reqwest::Error| {
-        let (address, was_sent) = (address.clone(), !error.is_connect());
+        let address = address.clone();
+        let was_sent = !error.is_connect();
         let why = anyhow::Error::new(error).root_cause().to_string();
         if was_sent {
             AskError::Unanswered {

@@ -69,10 +69,8 @@ pub(super) async fn save(
             file.display()
         )
     })?;
-    let (name, bytes) = (
-        file.to_string_lossy(),
-        u64::try_from(content.len()).unwrap_or(u64::MAX),
-    );
+    let name = file.to_string_lossy();
+    let bytes = u64::try_from(content.len()).unwrap_or(u64::MAX);
     let text = match style.format {
         OutputFormat::Table => format!(
             "wrote {name} ({}). To try failures on it: tanist whatif --all --snapshot {}\n",

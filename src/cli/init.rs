@@ -20,7 +20,8 @@ use tanist_text::render;
 
 /// Prepares a node of a new trio.
 pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
-    let (cluster, store_id) = (find_cluster_id(settings).await?, *Uuid::new_v4().as_bytes());
+    let cluster = find_cluster_id(settings).await?;
+    let store_id = *Uuid::new_v4().as_bytes();
     ask_peers(settings, &cluster, store_id, |_| false).await?;
     prepare_new(settings, &cluster, store_id)?;
     let words = format!(
@@ -36,7 +37,8 @@ pub(super) async fn rejoin(
     settings: &Settings,
     output: OutputFormat,
 ) -> anyhow::Result<ExitStatus> {
-    let (cluster, store_id) = (find_cluster_id(settings).await?, *Uuid::new_v4().as_bytes());
+    let cluster = find_cluster_id(settings).await?;
+    let store_id = *Uuid::new_v4().as_bytes();
     // The other nodes learn the new ID when they restart.
     ask_peers(settings, &cluster, store_id, Refusal::is_unknown_node).await?;
     prepare(
@@ -63,10 +65,8 @@ fn print_prepared(
     let text = match output {
         OutputFormat::Table => format!("{words}\n"),
         OutputFormat::Json => {
-            let (node, dir) = (
-                settings.node.id,
-                settings.node.data_dir.display().to_string(),
-            );
+            let node = settings.node.id;
+            let dir = settings.node.data_dir.display().to_string();
             let content = serde_json::json!({ "node": node, "cluster": cluster, "data_dir": dir, "words": words });
             render::json::line("prepared", content)
         }

@@ -181,7 +181,8 @@ impl NamedCluster {
             );
         }
         let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
-        let (mut reworded, mut before) = (String::new(), "");
+        let mut reworded = String::new();
+        let mut before = "";
         for piece in message.split_inclusive(is_end) {
             let word = piece.trim_end_matches(is_end).trim_end_matches('.');
             // The brokers have settings with the same names.

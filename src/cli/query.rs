@@ -210,7 +210,8 @@ async fn restart_check(
     let mut ticks = tokio::time::interval(RESTART_CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started_at = ticks.tick().await;
-    let (mut waited, mut progress_due) = (Duration::ZERO, Duration::ZERO);
+    let mut waited = Duration::ZERO;
+    let mut progress_due = Duration::ZERO;
     loop {
         let answer = node.ask(&RequestBody::RestartCheck(check)).await;
         if wait <= waited || !may_change(&answer) {
@@ -420,7 +421,8 @@ mod tests {
             waits,
             ..ChangeSummary::sample(request)
         };
-        let (topics, plan) = (BTreeMap::new(), Arc::new(plan));
+        let topics = BTreeMap::new();
+        let plan = Arc::new(plan);
         let view = ChangeView {
             summary,
             plan,
@@ -487,7 +489,8 @@ mod tests {
             (3, ExitStatus::Yes),
             (4, ExitStatus::Held),
         ] {
-            let (brokers, lasts) = ([BrokerId(broker)].into(), Duration::from_hours(2));
+            let brokers = [BrokerId(broker)].into();
+            let lasts = Duration::from_hours(2);
             let begin = RequestBody::BeginMaintenance {
                 brokers,
                 lasts,
@@ -540,7 +543,8 @@ mod tests {
             style: Style::plain(200),
             terminal_lines: None,
         };
-        let (mut session, mut out) = (endpoint(&node), Vec::new());
+        let mut session = endpoint(&node);
+        let mut out = Vec::new();
         let status = chat(&mut session, lines, Prompt::Hidden, style, &mut out)
             .await
             .unwrap();
@@ -629,7 +633,8 @@ mod tests {
                 vec![]
             };
             let may_restart = reasons.is_empty();
-            let (broker, relieved) = (check.broker, BTreeMap::new());
+            let broker = check.broker;
+            let relieved = BTreeMap::new();
             let view = RestartCheckView {
                 impacts: Vec::new(),
                 broker,

@@ -44,7 +44,8 @@ impl RestartCall {
         style: OutputStyle,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<ExitStatus> {
-        let (call, options) = (request_id(), self.arguments.options());
+        let call = request_id();
+        let options = self.arguments.options();
         let start = match self.start {
             Start::Begin(processes) => RestartCommand::Begin {
                 call,
@@ -58,7 +59,8 @@ impl RestartCall {
             return style.print(&answer, out);
         }
         let resume = self.arguments.resume_command();
-        let (running, ended) = (BTreeMap::new(), BTreeMap::new());
+        let running = BTreeMap::new();
+        let ended = BTreeMap::new();
         let mut runner = Runner {
             node,
             call,
@@ -80,14 +82,13 @@ impl RestartCall {
             Ok(view) => view,
             Err(error) => {
                 runner.stop().await;
-                let (status, message) = (
-                    ExitStatus::of_error(&error),
-                    format!("{error:#}. To go on: {resume}"),
-                );
+                let status = ExitStatus::of_error(&error);
+                let message = format!("{error:#}. To go on: {resume}");
                 return Err(CommandError { status, message }.into());
             }
         };
-        let (restart, is_done) = (&view.restart, view.restart.status == RestartStatus::Done);
+        let restart = &view.restart;
+        let is_done = view.restart.status == RestartStatus::Done;
         if style.format == OutputFormat::Json {
             style.print(&OperatorResponse::Restart(Box::new(view)), out)?;
         } else if restart.call == call {
@@ -147,7 +148,8 @@ impl Runner<'_> {
             answered_at = Timestamp::now();
             progress.show(&view, out)?;
             self.collect_results();
-            let (restart, is_own) = (&view.restart, view.restart.call == self.call);
+            let restart = &view.restart;
+            let is_own = view.restart.call == self.call;
             let step = match (self.unreported_result(restart), &view.next) {
                 _ if !is_own => None,
                 (Some(result), _) => Some(result),
@@ -327,7 +329,8 @@ impl ProgressLines {
     }
 
     fn write(&mut self, text: &str, out: &mut impl Write) -> std::io::Result<()> {
-        (self.last_line_at, self.wait) = (Timestamp::now(), None);
+        self.last_line_at = Timestamp::now();
+        self.wait = None;
         if self.format == OutputFormat::Table {
             writeln!(
                 out,
@@ -352,7 +355,8 @@ mod tests {
     const B1: KafkaProcess = KafkaProcess::Broker(BrokerId(1));
 
     fn arguments(command: String) -> CallArguments {
-        let (command, timeout) = (Some(command), Duration::from_mins(30));
+        let command = Some(command);
+        let timeout = Duration::from_mins(30);
         CallArguments {
             command,
             controller_command: None,
@@ -405,10 +409,8 @@ mod tests {
                 }
                 RequestBody::Restart(RestartCommand::Advance { step, .. }) => {
                     assert_eq!(step, RestartStep::CommandSkipped(B1));
-                    (restart.processes, restart.status) = (
-                        [(B1, RestartPhase::Waiting)].into(),
-                        RestartStatus::Cancelled,
-                    );
+                    restart.processes = [(B1, RestartPhase::Waiting)].into();
+                    restart.status = RestartStatus::Cancelled;
                 }
                 _ => {
                     let next = (!restart.has_ended())

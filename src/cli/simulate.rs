@@ -178,7 +178,8 @@ fn run_injected_bugs(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    let (mut rows, mut missed) = (Vec::new(), 0_u32);
+    let mut rows = Vec::new();
+    let mut missed = 0_u32;
     for bug in InjectedBug::ALL {
         let row = scan.detect(*bug);
         match output {
@@ -355,7 +356,8 @@ fn run_random(
                 None => {}
             }
             if output == OutputFormat::Table {
-                let (left, runs) = (shrunk.episodes.len(), shrunk.runs);
+                let left = shrunk.episodes.len();
+                let runs = shrunk.runs;
                 writeln!(
                     to,
                     "seed {seed} FAILED: {} ({left} faults are enough, found in {runs} runs)",

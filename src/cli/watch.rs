@@ -56,7 +56,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitStatus> {
     logging::start(output, LevelFilter::WARN);
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
-    let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
+    let stopped = stop_signal()?;
+    let mut terminal_closed = signal(SignalKind::hangup())?;
     let named = Arc::new(named_cluster(&arguments)?);
     let (mut settings, folder) = single_node_settings(&named)?;
     let first_host = settings
@@ -117,8 +118,8 @@ fn single_node_settings(named: &NamedCluster) -> anyhow::Result<(Settings, Tempo
     let (mut settings, folder) = named.settings()?;
     settings.peers.clear();
     settings.policy.mode = Mode::Observe;
-    (settings.node.data_dir, settings.api.socket) =
-        (folder.0.join("data"), folder.0.join("socket"));
+    settings.node.data_dir = folder.0.join("data");
+    settings.api.socket = folder.0.join("socket");
     settings.http.read_without_login = false;
     Ok((settings, folder))
 }

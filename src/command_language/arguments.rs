@@ -459,7 +459,8 @@ impl FromStr for ApprovalId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (plan, change) = (text.parse().map(Self::Plan), text.parse().map(Self::Change));
+        let plan = text.parse().map(Self::Plan);
+        let change = text.parse().map(Self::Change);
         // One of 280 plan IDs has no letter. No change has a number of twelve digits.
         let id = if text.len() < 12 {
             change.or(plan)
@@ -1135,7 +1136,8 @@ mod tests {
             request("why not broker 3 orders-7"),
             RequestBody::Why { question }
         );
-        let (brokers, lasts) = ([2, 3].map(BrokerId).into(), Duration::from_secs(7200));
+        let brokers = [2, 3].map(BrokerId).into();
+        let lasts = Duration::from_secs(7200);
         let begin = RequestBody::BeginMaintenance {
             brokers,
             lasts,
@@ -1236,10 +1238,8 @@ mod tests {
 
     #[test]
     fn questions_about_the_cluster_have_options() {
-        let (topic, problem) = (
-            Some("orders.v1".parse().unwrap()),
-            Some(PartitionProblem::AtMinIsr),
-        );
+        let topic = Some("orders.v1".parse().unwrap());
+        let problem = Some(PartitionProblem::AtMinIsr);
         let fitting = Listing::Partitions {
             topic,
             problem,
@@ -1295,7 +1295,8 @@ mod tests {
             }
         );
         assert_eq!(meant("config print").unwrap(), Command::PrintConfig(None));
-        let (file, secrets) = (PathBuf::from("c.properties"), PathBuf::from("."));
+        let file = PathBuf::from("c.properties");
+        let secrets = PathBuf::from(".");
         let import = Command::ImportConfig {
             file,
             secrets,
@@ -1401,11 +1402,9 @@ mod tests {
     #[test]
     fn command_of_each_action_makes_its_request() {
         use tanist_text::actions as offer;
-        let (broker, incident, plan) = (
-            BrokerId(2),
-            IncidentId(17),
-            tanist_model::ids::Digest([7; 32]),
-        );
+        let broker = BrokerId(2);
+        let incident = IncidentId(17);
+        let plan = tanist_model::ids::Digest([7; 32]);
         let change = tanist_model::change::ChangeId(incident);
         let changes = [
             "replicas orders 3",

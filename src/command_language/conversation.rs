@@ -223,12 +223,10 @@ async fn next_turn(
     messages: &[ChatMessage],
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ModelTurn> {
-    let (request, mut shown_bytes) = (
-        RequestBody::Converse {
-            messages: messages.to_vec(),
-        },
-        0,
-    );
+    let request = RequestBody::Converse {
+        messages: messages.to_vec(),
+    };
+    let mut shown_bytes = 0;
     let mut slow = std::pin::pin!(tokio::time::sleep(MODEL_IS_SLOW_AFTER).fuse());
     loop {
         out.flush()?;

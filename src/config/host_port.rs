@@ -93,7 +93,8 @@ impl ListItem for HostPort {
     }
 
     fn list_from_file(written: Json) -> Result<Vec<Self>, String> {
-        let (text, mut list) = (String::from_file(written)?, Vec::new());
+        let text = String::from_file(written)?;
+        let mut list = Vec::new();
         for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
             let address = entry
                 .split_once("://")

@@ -109,7 +109,10 @@ pub fn import(
             problems: vec![problem.to_owned()],
         });
     }
-    let (used, files, to_do, problems) = (BTreeSet::new(), Vec::new(), Vec::new(), Vec::new());
+    let used = BTreeSet::new();
+    let files = Vec::new();
+    let to_do = Vec::new();
+    let problems = Vec::new();
     let mut import = Import {
         values,
         used,

@@ -343,10 +343,8 @@ fn errors_contain_no_secrets() {
 #[test]
 fn unreadable_file_in_the_settings_is_reported() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, key) = (
-        folder.path().join("t.toml"),
-        folder.path().join("kafka.key"),
-    );
+    let file = folder.path().join("t.toml");
+    let key = folder.path().join("kafka.key");
     let text = format!(
         "{SMALL}[kafka.brokers_security]\n\
          protocol = \"SSL\"\n\

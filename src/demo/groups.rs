@@ -46,13 +46,11 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
 }
 
 fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> GroupsReading {
-    let (mut reading, mut log_ends) = (
-        GroupsReading {
-            wall_ms,
-            ..GroupsReading::default()
-        },
-        log_ends.sorted_lookup(),
-    );
+    let mut reading = GroupsReading {
+        wall_ms,
+        ..GroupsReading::default()
+    };
+    let mut log_ends = log_ends.sorted_lookup();
     for (id, partition) in &topology.partitions {
         if let Some(end) = partition
             .leader
@@ -78,7 +76,8 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
         return reading;
     };
     for (group, percentages) in GROUPS {
-        let (mut members, mut commits) = (Vec::new(), BTreeMap::new());
+        let mut members = Vec::new();
+        let mut commits = BTreeMap::new();
         for (number, percent) in (0..).zip(percentages) {
             let own: Vec<PartitionId> = reading
                 .logs

@@ -147,7 +147,8 @@ impl SimulatedNodes {
             model,
             ..
         } = shared;
-        let (unanswered, reviews) = (Vec::new(), JoinSet::new());
+        let unanswered = Vec::new();
+        let reviews = JoinSet::new();
         Ok(Self {
             nodes,
             audit,
@@ -271,7 +272,8 @@ impl SimulatedNode {
             addresses,
             model,
         } = shared;
-        let (socket, monitor) = (folder.join(format!("{id}.sock")), demo.monitor(id));
+        let socket = folder.join(format!("{id}.sock"));
+        let monitor = demo.monitor(id);
         let changed_settings = watch::Sender::default();
         let people = People::new(BTreeMap::new(), changed_settings.subscribe());
         let commands = SocketServer::bind(&socket).await?;

@@ -266,7 +266,8 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             more.to_owned(),
         );
     }
-    let (broker, [with, alone]) = (race.broker, race.pauses);
+    let broker = race.broker;
+    let [with, alone] = race.pauses;
     let [cluster, _] = &view.clusters;
     let broken: Vec<_> = cluster
         .brokers

@@ -38,10 +38,8 @@ pub(crate) fn issue(hosts: &[String], folder: &Path) -> anyhow::Result<Vec<PathB
         params.distinguished_name.push(DnType::CommonName, &name);
         limit(&mut params, today, NODE_YEARS)?;
         let key = KeyPair::generate()?;
-        let (certificate, private) = (
-            folder.join(format!("{name}.crt")),
-            folder.join(format!("{name}.key")),
-        );
+        let certificate = folder.join(format!("{name}.crt"));
+        let private = folder.join(format!("{name}.key"));
         write(&private, &key.serialize_pem())?;
         write(&certificate, &params.signed_by(&key, &authority)?.pem())?;
         files.extend([certificate, private]);
@@ -56,7 +54,8 @@ fn today() -> anyhow::Result<Date> {
 
 /// Reads the authority of the folder, or creates one.
 pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'static, KeyPair>> {
-    let (certificate, private) = (folder.join(AUTHORITY), folder.join(AUTHORITY_KEY));
+    let certificate = folder.join(AUTHORITY);
+    let private = folder.join(AUTHORITY_KEY);
     if private.exists() {
         let read = |file: &Path| {
             fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))

@@ -192,8 +192,10 @@ async fn send(
     request: HttpRequest,
 ) -> Result<HttpResponse, reqwest::Error> {
     let response = client.execute(request.try_into()?).await?;
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     let mut answer = HttpResponse::new(response.bytes().await?.into());
-    (*answer.status_mut(), *answer.headers_mut()) = (status, headers);
+    *answer.status_mut() = status;
+    *answer.headers_mut() = headers;
     Ok(answer)
 }

@@ -28,7 +28,10 @@ pub(super) fn cluster() -> ClusterId {
 }
 
 pub(super) fn record(wall_ms: u64, body: Body) -> Record {
-    let (at, written_by, term, policy) = (LogTime(wall_ms), NodeId(1), Term(1), Digest([3; 32]));
+    let at = LogTime(wall_ms);
+    let written_by = NodeId(1);
+    let term = Term(1);
+    let policy = Digest([3; 32]);
     Record {
         version: RECORD_VERSION,
         at,
@@ -78,10 +81,8 @@ fn store_id(node: u64) -> [u8; 16] {
 pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
     // All tests share one authority.
     static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
-        let (folder, hosts) = (
-            tempfile::tempdir().unwrap(),
-            ["localhost"; 3].map(str::to_owned),
-        );
+        let folder = tempfile::tempdir().unwrap();
+        let hosts = ["localhost"; 3].map(str::to_owned);
         certificates::issue(&hosts, folder.path()).unwrap();
         folder
     });
@@ -121,13 +122,11 @@ pub(super) fn start_ledger(
     last_node: u64,
     (links, inbound): Links,
 ) -> StartedLedger {
-    let (owner, raft) = (
-        StoreOwner {
-            cluster: cluster(),
-            node: NodeId(node),
-        },
-        dir.join("raft"),
-    );
+    let owner = StoreOwner {
+        cluster: cluster(),
+        node: NodeId(node),
+    };
+    let raft = dir.join("raft");
     let members = || (1..=last_node).map(NodeId);
     RaftStore::init(
         &raft,

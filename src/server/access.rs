@@ -41,7 +41,8 @@ impl Visitor {
         id: RequestId,
         body: RequestBody,
     ) -> Result<OperatorRequest, RequestRefusal> {
-        let (by, needed) = (self.person.clone(), body.rule().role);
+        let by = self.person.clone();
+        let needed = body.rule().role;
         if self.role < needed {
             return Err(RequestRefusal::MissingRole { by, needed });
         }
@@ -208,7 +209,8 @@ impl Access {
     }
 
     fn signed_in(&self, cookie: &str) -> Option<Visitor> {
-        let (digest, sessions) = (digest(cookie), self.sessions());
+        let digest = digest(cookie);
+        let sessions = self.sessions();
         let session = sessions
             .iter()
             .find(|session| session.digest == digest && self.is_valid(session))?;
@@ -236,7 +238,8 @@ impl Access {
                 .filter(|(_, session)| session.person == *person)
                 .map(|(at, _)| at)
         };
-        let (count, oldest) = (own().count(), own().next());
+        let count = own().count();
+        let oldest = own().next();
         if let Some(oldest) = oldest
             && SESSIONS_PER_PERSON_MAX <= count
         {
@@ -319,7 +322,8 @@ mod tests {
 
     #[tokio::test]
     async fn tokens_name_their_owner_until_they_are_revoked() {
-        let (olga, token) = (Person("olga".to_owned()), create_token().unwrap());
+        let olga = Person("olga".to_owned());
+        let token = create_token().unwrap();
         let (change, people) = one_person("olga", UserRole::Operator, &token);
         let local = Visitor {
             person: Person("somebody".to_owned()),

@@ -140,7 +140,8 @@ impl HttpServer {
             let answer = answer.clone();
             get(move || async move { respond("text/plain; charset=utf-8", answer(page).await) })
         };
-        let (live, ready) = (page(MonitoringPage::Live), page(MonitoringPage::Ready));
+        let live = page(MonitoringPage::Live);
+        let ready = page(MonitoringPage::Ready);
         let access = self.metrics_access.clone();
         let metrics = get(
             move |ConnectInfo(client): ConnectInfo<Client>, headers: HeaderMap| async move {
@@ -163,7 +164,8 @@ impl HttpServer {
             .route("/livez", live)
             .route("/readyz", ready)
             .route("/metrics", metrics);
-        let (router, mut tasks) = (router.merge(pages), JoinSet::new());
+        let router = router.merge(pages);
+        let mut tasks = JoinSet::new();
         let mut places: Places<AbortHandle> =
             Places::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
         let Some(thread) = self.thread.0.as_ref().map(Runtime::handle) else {

@@ -164,7 +164,8 @@ fn write_brokers(
     replication: &ReplicationMetrics,
     metrics: &Metrics,
 ) -> fmt::Result {
-    let (brokers, status) = (&replication.brokers, &metrics.status);
+    let brokers = &replication.brokers;
+    let status = &metrics.status;
     let info = brokers.iter().map(|broker| {
         let rack = broker
             .rack

@@ -147,7 +147,8 @@ async fn show(
     };
     if wants_updates(&headers) {
         return updates(free, REFRESH_INTERVAL, move || {
-            let (site, screen) = (site.clone(), screen.clone());
+            let site = site.clone();
+            let screen = screen.clone();
             async move { site.show(&screen).await.ok().map(|page| page.fragments()) }
         });
     }

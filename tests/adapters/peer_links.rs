@@ -33,7 +33,8 @@ fn text_frame(text: &'static str) -> PeerFrame {
 
 /// Starts two nodes that are connected to each other.
 async fn pair() -> (Node, Node) {
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     (a, b)
@@ -79,7 +80,8 @@ async fn largest_snapshot_is_transferred() {
 
 /// Starts two nodes. The first one reaches the second one through a network with injectable faults.
 async fn pair_with_faulty_network() -> (Node, Link, Node) {
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let network = Link::open(&Handle::current(), at_b).unwrap();
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     let mut a = Node::start(options(A, at_a, &[(B, network.address())], certificate(A))).await;
@@ -133,7 +135,8 @@ async fn frames_without_connection_are_dropped_and_counted() {
 
 #[tokio::test]
 async fn restarted_node_is_connected_again() {
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
@@ -148,7 +151,8 @@ async fn restarted_node_is_connected_again() {
 
 #[tokio::test]
 async fn node_with_another_store_id_is_refused() {
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     a.until(|event| {
@@ -198,7 +202,8 @@ async fn foreign_node_is_refused_with_reason() {
 #[tokio::test]
 async fn certificate_of_another_node_is_refused() {
     let authority = Authority::new();
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], authority.certificate(A))).await;
     // Node 2 uses the certificate of node 3.
     let mut b = Node::start(options(
@@ -264,7 +269,8 @@ async fn port_in_use_is_reported() {
 async fn invalid_tls_file_is_named_in_the_error() {
     let authority = Authority::new();
     let files = authority.certificate(A);
-    let (key, missing) = (files.key.clone(), files.key.with_extension("missing"));
+    let key = files.key.clone();
+    let missing = files.key.with_extension("missing");
     for (files, expected) in [
         (
             tanist::adapters::peers::TlsFiles {
@@ -319,7 +325,8 @@ async fn invalid_data_does_not_disturb_other_connections() {
 
 #[tokio::test]
 async fn idle_connections_do_not_keep_a_node_out() {
-    let (at_a, at_b) = (free_address(), free_address());
+    let at_a = free_address();
+    let at_b = free_address();
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
     let mut idle = Vec::new();
     for _ in 0..200 {

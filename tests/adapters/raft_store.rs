@@ -67,8 +67,10 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
     snapshot.snapshot = Some(SnapshotWrite::Own(own.clone()));
     store.persist(&snapshot).unwrap();
     let mut compaction = persist(100);
-    (compaction.entries, compaction.hard_state) = (Vec::new(), None);
-    (compaction.compact_up_to, compaction.must_sync) = (Some(RaftIndex(40)), false);
+    compaction.entries = Vec::new();
+    compaction.hard_state = None;
+    compaction.compact_up_to = Some(RaftIndex(40));
+    compaction.must_sync = false;
     store.persist(&compaction).unwrap();
     store.persist(&compaction).unwrap();
     drop(store);

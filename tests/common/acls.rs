@@ -31,10 +31,8 @@ pub(crate) fn allow(
 /// Sends the request to a broker or to the active controller, whose listener must use plain text.
 pub(crate) async fn create_acls(node: SocketAddr, acls: Vec<AclCreation>) {
     const VERSION: i16 = 3;
-    let (mut stream, request) = (
-        TcpStream::connect(node).await.unwrap(),
-        CreateAclsRequest::default().with_creations(acls),
-    );
+    let mut stream = TcpStream::connect(node).await.unwrap();
+    let request = CreateAclsRequest::default().with_creations(acls);
     let mut answer = exchange(&mut stream, ApiKey::CreateAcls, VERSION, &request).await;
     let answer = CreateAclsResponse::decode(&mut answer, VERSION).unwrap();
     assert!(

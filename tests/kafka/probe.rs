@@ -343,7 +343,8 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
 }
 
 async fn refused_new_connections_are_reported(watch: &mut Watch) {
-    let (admin, broker) = (watch.admin().await, Configured::Broker(1));
+    let admin = watch.admin().await;
+    let broker = Configured::Broker(1);
     let limit = "max.connections.per.ip";
     watch.skip_to_now().await;
     // More connections are open already. Kafka accepts 0 only with exceptions.

@@ -127,7 +127,8 @@ async fn issue_token(
             r#"{"error":"invalid_client"}"#.to_owned(),
         );
     }
-    let (now, lifetime) = (clock::wall_ms() / 1_000, TOKEN_LIFETIME.as_secs());
+    let now = clock::wall_ms() / 1_000;
+    let lifetime = TOKEN_LIFETIME.as_secs();
     let claims = format!(r#"{{"sub":"tanist","iat":{now},"exp":{}}}"#, now + lifetime);
     let part = |json: &str| {
         base64(json.as_bytes(), b"-_")
@@ -499,7 +500,8 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
     // Each kind of connection is open once all regular requests were sent.
     tokio::time::sleep(Duration::from_secs(8)).await;
     let connections = || [SCRAM, CERTIFICATE, TOKEN].map(|node| cluster.connection_count(node));
-    let (before, end) = (connections(), clock::now() + CALM);
+    let before = connections();
+    let end = clock::now() + CALM;
     while clock::now() < end {
         for id in NODE_IDS {
             let status = trio.status(id).await.unwrap();
@@ -656,9 +658,13 @@ async fn create_foreign_acl(
 /// On this cluster, everybody may use a resource until it has its first ACL.
 async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     // Kafka's numbers.
-    let (topic, group, cluster_kind) = (2, 3, 4);
-    let (literal, prefixed) = (3, 4);
-    let (alter, describe) = (7, 8);
+    let topic = 2;
+    let group = 3;
+    let cluster_kind = 4;
+    let literal = 3;
+    let prefixed = 4;
+    let alter = 7;
+    let describe = 8;
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("kafka.toml").display().to_string();
     let settings = format!(

@@ -364,7 +364,8 @@ async fn metadata_log(kafka: &KafkaConnections) -> (i64, Vec<i64>) {
 }
 
 async fn quorum_log_end_advances_twice_a_second(kafka: &KafkaConnections) {
-    let (started_at, (first, _)) = (clock::now(), metadata_log(kafka).await);
+    let started_at = clock::now();
+    let (first, _) = metadata_log(kafka).await;
     eventually("the metadata log has four more records", || async {
         (first + 4 <= metadata_log(kafka).await.0).then_some(())
     })
@@ -667,7 +668,8 @@ async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConn
         wait: Duration::from_millis(200),
     };
     let high_watermark = quorum.high_watermark.unwrap();
-    let (mut records, mut control) = (0, 0);
+    let mut records = 0;
+    let mut control = 0;
     while from.offset < high_watermark {
         let fetched = body(active.fetch(&from, WITHIN).await);
         assert_eq!(

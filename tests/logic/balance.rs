@@ -112,7 +112,8 @@ fn plans_are_close_to_the_best_possible_ones() {
         let all = replicas.sum::<u64>() >> 20;
         assert!(copied <= best + all / 8, "{name}: of {all} MiB");
     }
-    let (compared, all) = (fullest_percents.len(), CLUSTERS.len() * seed_count);
+    let compared = fullest_percents.len();
+    let all = CLUSTERS.len() * seed_count;
     assert!(
         COMPARED_PERCENT_MIN * all <= 100 * compared,
         "the solver has solved only {compared} of {all} clusters"
@@ -175,7 +176,8 @@ fn relative(cluster: &BalanceInput, value: impl Fn(&PlacedPartition) -> u64) -> 
         .iter()
         .map(|partition| value(partition).into())
         .collect();
-    let (total, brokers) = (values.iter().sum::<u128>(), cluster.brokers.len() as u128);
+    let total = values.iter().sum::<u128>();
+    let brokers = cluster.brokers.len() as u128;
     values
         .into_iter()
         .map(|value| value * MEAN * brokers / total)

@@ -45,7 +45,9 @@ fn recorded_audit_logs_are_valid() {
 
 #[test]
 fn recorded_decisions_give_the_same_result() {
-    let (mut replayed, mut acted, mut kinds) = (0, 0, BTreeSet::new());
+    let mut replayed = 0;
+    let mut acted = 0;
+    let mut kinds = BTreeSet::new();
     for file in recorded() {
         let mut policy = None;
         for (index, record) in records(&file).iter().enumerate() {

@@ -53,7 +53,8 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
     } else {
         names
     };
-    let (mut player, mut name) = (Player::default(), None);
+    let mut player = Player::default();
+    let mut name = None;
     for command in &commands_of(&text).unwrap() {
         let timeline = player.run(command);
         if matches!(command, Command::Inflict(_)) && !stays_silent {

@@ -50,10 +50,8 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
     let loaded = testbed.load_topic("attacked").await;
     let mut attackers = JoinSet::new();
     for id in NODE_IDS {
-        let (http, nodes) = (
-            testbed.trio.http_address(id).unwrap(),
-            testbed.trio.node_address(id).unwrap(),
-        );
+        let http = testbed.trio.http_address(id).unwrap();
+        let nodes = testbed.trio.node_address(id).unwrap();
         for attack in ATTACKS {
             let target = if matches!(attack, Attack::SilentNode) {
                 nodes

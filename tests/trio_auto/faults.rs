@@ -109,10 +109,8 @@ impl OngoingFault {
     /// Injects the faults and waits until Tanist has replaced the leader.
     async fn start(testbed: &Testbed, name: &str, faults: Vec<Fault>, within: Duration) -> Self {
         let loaded = testbed.load_topic(name).await;
-        let (epoch, process) = (
-            testbed.cluster.broker_epoch(VICTIM).unwrap(),
-            testbed.cluster.broker_pid(VICTIM),
-        );
+        let epoch = testbed.cluster.broker_epoch(VICTIM).unwrap();
+        let process = testbed.cluster.broker_pid(VICTIM);
         let at = faults
             .iter()
             .map(|fault| testbed.cluster.inject(fault).unwrap())

@@ -144,7 +144,8 @@ pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
         .await
         .unwrap();
     let moved_load = testbed.load(&topic);
-    let (admin, began) = (testbed.cluster.admin_client().await.unwrap(), clock::now());
+    let admin = testbed.cluster.admin_client().await.unwrap();
+    let began = clock::now();
     while began.elapsed() < LASTS {
         let replicas = topic
             .partitions

@@ -71,10 +71,8 @@ async fn forget_pauses(testbed: &Testbed) {
 /// controllers.
 async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_for: Duration) {
     let loaded = testbed.load_topic(name).await;
-    let (cut, kill) = (
-        Fault::at(FaultKind::ControllerCut, cut_off),
-        Fault::kill(VICTIM),
-    );
+    let cut = Fault::at(FaultKind::ControllerCut, cut_off);
+    let kill = Fault::kill(VICTIM);
     keeps_replicas(testbed, async {
         let began = testbed.cluster.inject(&cut).unwrap();
         testbed.cluster.inject(&kill).unwrap();

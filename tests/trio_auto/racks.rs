@@ -151,7 +151,8 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
 
 /// Kafka would elect the next replica in the list, which is in the failed broker's rack.
 pub(crate) async fn new_leader_is_in_another_rack(testbed: &Testbed) {
-    let (neighbour, other_rack) = (BrokerId(4), BrokerId(2));
+    let neighbour = BrokerId(4);
+    let other_rack = BrokerId(2);
     let replicas = vec![vec![VICTIM, neighbour, other_rack]; usize::try_from(PARTITIONS).unwrap()];
     let plan = TopicPlan {
         name: "other-rack".to_owned(),

@@ -204,7 +204,8 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
         // restart is not the reason.
         load.reset_stats();
         let active = testbed.status(1).await.unwrap().controller.unwrap();
-        let (mut machines, began) = (Machines::new(&testbed), clock::now());
+        let mut machines = Machines::new(&testbed);
+        let began = clock::now();
         assert!(machines.serve(machines.call(1, arguments)).await.success());
         // Controllers come last, so both runs compare the same six brokers.
         let brokers_took = machines
@@ -265,7 +266,8 @@ async fn restart_goes_on_after_its_call_and_a_node_have_died() {
     };
     let other = until("another node to lead", new_leader).await;
     let call_of = async || Some(testbed.status(other).await?.restart?.call);
-    let (old_call, second) = (call_of().await, machines.call(other, "resume"));
+    let old_call = call_of().await;
+    let second = machines.call(other, "resume");
     until("the resume", async || {
         (call_of().await != old_call).then_some(())
     })

@@ -196,7 +196,8 @@ async fn make_all_changes(
         (nodes.run_command(id, &preview).await.exit_code == 0).then_some(())
     })
     .await;
-    let (mut before, mut last) = (vec![Shown::read(testbed, &topic).await], String::new());
+    let mut before = vec![Shown::read(testbed, &topic).await];
+    let mut last = String::new();
     for (command, sentence, has_effect) in CHANGES {
         let [command, sentence] =
             [command, sentence].map(|text| text.replace("TOPIC", &topic).replace("LAST", &last));

@@ -24,7 +24,8 @@ fn failed_broker_appears_in_risks_and_events() {
         let topic = testbed.topic().await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (_, follower) = nodes.await_ready().await;
-        let (broker, partition) = (VICTIM.to_string(), format!("{}-0", topic.name));
+        let broker = VICTIM.to_string();
+        let partition = format!("{}-0", topic.name);
         let forecast = ["whatif", &broker];
         await_output(&nodes, follower, &forecast, &["no topic stops"]).await;
         nodes.run_expecting(follower, &["whatif", "b77"], 2).await;

@@ -128,7 +128,8 @@ fn send(producer: &Writer, topic: &str, partition: i32, wall_ms: u64) {
 
 /// Calls `tick` with its number and with whether the causes are planted, until the test is over.
 fn every_tick(phase: &Arc<Phase>, mut tick: impl FnMut(u32, bool) + Send + 'static) {
-    let (phase, began) = (Arc::clone(phase), clock::now());
+    let phase = Arc::clone(phase);
+    let began = clock::now();
     std::thread::spawn(move || {
         for number in (1..).take_while(|_| !phase.is_over.load(Ordering::Relaxed)) {
             tick(number, phase.is_planted.load(Ordering::Relaxed));
@@ -173,7 +174,9 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
         consumer.subscribe(&[group]).unwrap();
         Some(consumer)
     };
-    let (mut running, mut read, mut was_planted) = (join(), BTreeMap::new(), false);
+    let mut running = join();
+    let mut read = BTreeMap::new();
+    let mut was_planted = false;
     every_tick(phase, move |tick, is_planted| {
         let fault = if is_planted { group } else { "" };
         match fault {
@@ -305,7 +308,8 @@ async fn prepare_topics(cluster: &Cluster) -> BrokerId {
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
     with_testbed(async |testbed| {
-        let (cluster, clients) = (&testbed.cluster, Clients(Arc::default()));
+        let cluster = &testbed.cluster;
+        let clients = Clients(Arc::default());
         let doomed = prepare_topics(cluster).await;
         for group in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY) {
             (1..=2).for_each(|member| consume(cluster, &clients.0, group, member));
@@ -344,10 +348,8 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         let transaction = begin_transaction(cluster, "transaction-hangs");
         clients.0.is_planted.store(true, Ordering::Relaxed);
         cluster.inject(&Fault::kill(doomed)).unwrap();
-        let (expected, end) = (
-            PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned())),
-            clock::now() + within,
-        );
+        let expected = PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned()));
+        let end = clock::now() + within;
         let (view, named) = until("all causes", 2 * within, async || {
             look().await.filter(|(_, named)| {
                 expected.iter().all(|one| named.contains(one)) || end < clock::now()
@@ -479,7 +481,8 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         "one-mail",
     ];
     with_testbed(async |testbed| {
-        let (cluster, clients) = (&testbed.cluster, Clients(Arc::default()));
+        let cluster = &testbed.cluster;
+        let clients = Clients(Arc::default());
         for name in TOPICS {
             cluster
                 .create_topic(&TopicPlan::led_by(name, BrokerId(1), 2, &cluster.brokers()))
@@ -640,7 +643,8 @@ async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
     with_testbed(async |_testbed| {
-        let (kraft_mode, authorization) = (KraftMode::Combined, Authorization::Acls);
+        let kraft_mode = KraftMode::Combined;
+        let authorization = Authorization::Acls;
         let cluster = Cluster::start(ClusterOptions {
             brokers: 1,
             kraft_mode,

@@ -52,7 +52,8 @@ async fn run(
 #[test]
 fn change_that_breaks_a_rule_waits_for_a_person() {
     with_testbed(async |testbed| {
-        let (topic, model) = (testbed.topic().await.name, Mock::start(model).await);
+        let topic = testbed.topic().await.name;
+        let model = Mock::start(model).await;
         let options = options("auto").with_setting("llm.url", &format!("{:?}", model.base_url));
         let nodes =
             TestTrio::open(testbed, options.with_setting("llm.model", "\"scripted\"")).await;

@@ -120,10 +120,8 @@ fn wiped_node_can_only_return_under_a_new_id() {
             "the new node to replace the lost one as a voter",
             PATIENCE,
             async || {
-                let (on_old_node, on_new_node) = (
-                    problems(&nodes, other).await?,
-                    problems(&nodes, lost).await?,
-                );
+                let on_old_node = problems(&nodes, other).await?;
+                let on_new_node = problems(&nodes, lost).await?;
                 ([on_old_node, on_new_node].iter().all(|text| text == "[]")).then_some(())
             },
         )
@@ -143,10 +141,8 @@ fn wiped_node_can_only_return_under_a_new_id() {
             "both remaining nodes to follow a new leader",
             PATIENCE,
             async || {
-                let (old, new) = (
-                    nodes.status(other).await?["leader"].as_u64()?,
-                    nodes.status(lost).await?["leader"].as_u64()?,
-                );
+                let old = nodes.status(other).await?["leader"].as_u64()?;
+                let new = nodes.status(lost).await?["leader"].as_u64()?;
                 (old == new && old != u64::from(leader)).then_some(old)
             },
         )

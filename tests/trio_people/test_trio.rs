@@ -195,7 +195,8 @@ impl TestTrio {
     /// Waits until two nodes have the same last record, and verifies the audit log.
     pub(crate) async fn await_same_head(&self, id: u8, other: u8) {
         until("the same last record on both nodes", PATIENCE, async || {
-            let (this, that) = (self.status(id).await?, self.status(other).await?);
+            let this = self.status(id).await?;
+            let that = self.status(other).await?;
             let equal =
                 this["audit"]["hash"].is_string() && this["audit"]["hash"] == that["audit"]["hash"];
             (equal && self.run_command(id, &["audit", "verify"]).await.exit_code == 0).then_some(())

@@ -136,7 +136,8 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
     install_ring();
     with_testbed(async |testbed| {
         testbed.topic().await;
-        let (temporary, began) = (tempfile::tempdir().unwrap(), clock::now());
+        let temporary = tempfile::tempdir().unwrap();
+        let began = clock::now();
         let watch = Watch::start(
             testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0],
             temporary.path(),
@@ -223,11 +224,10 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
 #[test]
 fn dry_runs_need_no_node() {
     with_testbed(async |testbed| {
-        let (topic, temporary) = (testbed.topic().await, tempfile::tempdir().unwrap());
-        let (file, server) = (
-            temporary.path().join("cluster"),
-            testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0],
-        );
+        let topic = testbed.topic().await;
+        let temporary = tempfile::tempdir().unwrap();
+        let file = temporary.path().join("cluster");
+        let server = testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0];
         let run = |command: String, exit_code| {
             let output = tanist(&command.split(' ').collect::<Vec<_>>())
                 .env("TMPDIR", temporary.path())
@@ -357,12 +357,10 @@ fn mistakes_of_a_first_compose_file_are_named() {
             .unwrap();
         // The broker advertises the address of its proxy.
         let listener = Listener::Tanist(NodeId(1));
-        let (answering, advertised) = (
-            cluster
-                .direct_broker_address(BrokerId(1), listener)
-                .unwrap(),
-            cluster.bootstrap(listener)[0],
-        );
+        let answering = cluster
+            .direct_broker_address(BrokerId(1), listener)
+            .unwrap();
+        let advertised = cluster.bootstrap(listener)[0];
         let cut = "client-cut b1 from tanist1".parse().unwrap();
         cluster.inject(&cut).unwrap();
         let run = |arguments: &[&str]| {
@@ -415,10 +413,8 @@ fn mistakes_of_a_first_compose_file_are_named() {
 fn single_node_keeps_its_history_and_is_no_part_of_a_trio() {
     with_testbed(async |testbed| {
         let folder = tempfile::tempdir().unwrap();
-        let (dir, broker) = (
-            folder.path().display(),
-            testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0],
-        );
+        let dir = folder.path().display();
+        let broker = testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0];
         let file = format!("{dir}/tanist.toml");
         let settings = format!(
             "node.id = 1\nnode.data_dir = \"{dir}/data\"\nkafka.bootstrap.servers = \"{broker}\"\n\

@@ -60,7 +60,8 @@ mod tests {
             is_prefix: true,
             name: "audit-".to_owned(),
         };
-        let (safe, all) = (AclResource::safe_to_extend, AclResource::all);
+        let safe = AclResource::safe_to_extend;
+        let all = AclResource::all;
         assert_eq!(
             safe(&[Cluster, Topic], [].into()),
             BTreeSet::from([all(Cluster), all(Topic)])

@@ -114,7 +114,9 @@ pub fn require_canonical(bytes: &[u8]) -> Result<(), CanonicalError> {
 
 /// Rejects deep nesting before the recursive parser runs.
 fn check_depth(bytes: &[u8]) -> Result<(), CanonicalError> {
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     for byte in bytes {
         match (in_string, *byte) {
             (true, _) if escaped => escaped = false,

@@ -401,7 +401,8 @@ impl Checkup {
             isolate_after: self.settings.isolate_after,
         };
         let outlook = |failure: &BrokerFailure| {
-            let (failure, wait) = (*failure, Outage::UntilRepaired);
+            let failure = *failure;
+            let wait = Outage::UntilRepaired;
             if self.lacks_other_replicas {
                 return Outlook {
                     failure,

@@ -94,7 +94,8 @@ mod tests {
         let column: PerPartition<u8> = [(id(2, 9), 5), (id(1, 4), 1), (id(2, 0), 5), (id(2, 1), 7)]
             .into_iter()
             .collect();
-        let (one, two) = (TopicId([1; 16]), TopicId([2; 16]));
+        let one = TopicId([1; 16]);
+        let two = TopicId([2; 16]);
         let text = format!("{{\"{one}\":[[4,[1]]],\"{two}\":[[0,[5,7]],[9,[5]]]}}");
         assert_eq!(to_canonical_bytes(&column), Ok(text.into_bytes()));
     }

@@ -90,12 +90,10 @@ pub fn partitions(problem: Option<PartitionProblem>) -> Text {
         Some(PartitionProblem::UnderReplicated) => " --under-replicated",
         Some(PartitionProblem::Lagging) => " --lagging",
     };
-    let (filter, page) = (
-        PartitionFilter::default(),
-        PartitionPage::Worst {
-            limit: LISTED_PARTITIONS,
-        },
-    );
+    let filter = PartitionFilter::default();
+    let page = PartitionPage::Worst {
+        limit: LISTED_PARTITIONS,
+    };
     tanist(
         &format!("partitions{option}"),
         RequestBody::Partitions(PartitionQuery {
@@ -226,7 +224,8 @@ pub fn approve_plan(plan: &PlanDigest) -> Text {
 }
 
 pub fn reject_plan(plan: &PlanDigest) -> Text {
-    let (digest, reason) = (plan.short(), Reason::to_fill_in());
+    let digest = plan.short();
+    let reason = Reason::to_fill_in();
     let request = digest
         .parse()
         .ok()
@@ -450,7 +449,8 @@ mod tests {
     /// If this fails, audit logs with these actions can no longer be read. Do not bless it.
     #[test]
     fn actions_of_alerts_keep_their_bytes() {
-        let (incident, topic) = (IncidentId(17), "orders".parse().unwrap());
+        let incident = IncidentId(17);
+        let topic = "orders".parse().unwrap();
         let changes = [
             ChangeRequest::Replicas {
                 topic,

@@ -246,7 +246,8 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
             focus,
         };
     }
-    let (mut text, mut choices) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut choices = Vec::new();
     for guess in guesses.iter().take(CHOICES_MAX) {
         match &guess.meaning {
             GuessedMeaning::Command(choice) => choices.push(command(choice)),

@@ -164,7 +164,8 @@ impl Text {
                 .iter()
                 .filter_map(|separator| words.split_once(separator));
             let (before, after) = splits.min_by_key(|(before, _)| before.len())?;
-            let (first, rest) = (self.parts.get(..index)?, self.parts.get(index + 1..)?);
+            let first = self.parts.get(..index)?;
+            let rest = self.parts.get(index + 1..)?;
             Some((
                 Self {
                     parts: first.to_vec(),
@@ -204,7 +205,8 @@ impl Text {
         actions: &[PlacedAction],
     ) -> Vec<Self> {
         let read = |(number, line): (usize, &String)| {
-            let (mut text, mut done) = (Self::default(), 0);
+            let mut text = Self::default();
+            let mut done = 0;
             for PlacedAction { offset, action, .. } in
                 actions.iter().filter(|placed| placed.line == number)
             {

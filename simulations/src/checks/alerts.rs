@@ -87,9 +87,12 @@ impl Checks {
 
     /// Checks that somebody is paged while partitions do not work.
     fn check_pages(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
-        let (truth, now) = (scene.kafka.truth(), scene.now);
-        let (alerts, maintenance) = (&mut self.alerts, &self.maintenance);
-        let (mut offline, mut under_min_isr) = (BTreeMap::new(), BTreeMap::new());
+        let truth = scene.kafka.truth();
+        let now = scene.now;
+        let alerts = &mut self.alerts;
+        let maintenance = &self.maintenance;
+        let mut offline = BTreeMap::new();
+        let mut under_min_isr = BTreeMap::new();
         for id in truth.partitions() {
             let is_planned = || {
                 truth
@@ -112,7 +115,8 @@ impl Checks {
                 );
             }
         }
-        (alerts.offline_since, alerts.under_min_isr_since) = (offline, under_min_isr);
+        alerts.offline_since = offline;
+        alerts.under_min_isr_since = under_min_isr;
         if alerts.offline_since.is_empty() && alerts.under_min_isr_since.is_empty() {
             return Ok(());
         }

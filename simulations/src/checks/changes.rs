@@ -42,7 +42,8 @@ impl Checks {
                 },
                 _,
             ) => {
-                let (request, approvals_needed) = (plan.request.clone(), *approvals_needed);
+                let request = plan.request.clone();
+                let approvals_needed = *approvals_needed;
                 let reduced = plan
                     .replica_changes()
                     .filter(|moved| moved.to.len() < moved.from.len());
@@ -178,7 +179,8 @@ impl Checks {
             return true;
         }
         let plans = self.plans.values().map(|(_, plan)| plan);
-        let (mut wanted, mut was_cancelled) = (vec![initial], false);
+        let mut wanted = vec![initial];
+        let mut was_cancelled = false;
         for step in plans
             .filter(|plan| matches!(plan.origin, Origin::Change { .. }))
             .flat_map(|plan| &plan.steps)

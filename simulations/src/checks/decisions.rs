@@ -463,7 +463,9 @@ impl Checks {
         broker: BrokerId,
     ) -> Result<(), Violation> {
         self.count_check("5");
-        let (faults, now, node) = (scene.fault_history, scene.now, record.written_by);
+        let faults = scene.fault_history;
+        let now = scene.now;
+        let node = record.written_by;
         let wall_ms = scene
             .machines
             .get(&node)
@@ -510,7 +512,8 @@ impl Checks {
                         // A failback checks the ISR in a precondition of its step.
                         partition.isr.contains(target) || clean
                     });
-                let (mut from, mut to) = (one.old_replicas.clone(), one.new_replicas.clone());
+                let mut from = one.old_replicas.clone();
+                let mut to = one.new_replicas.clone();
                 from.sort_unstable();
                 to.sort_unstable();
                 if !is_eligible || from != to {

@@ -58,7 +58,8 @@ impl Checks {
                     return;
                 };
                 if kept.record.written_by == node {
-                    let (record, term) = (kept.head.index, kept.record.term);
+                    let record = kept.head.index;
+                    let term = kept.record.term;
                     let permit = SendPermit::new(record, term, until(*valid_for), digest, plan);
                     self.permits.entry(node).or_default().push(permit);
                 }

@@ -247,10 +247,8 @@ mod tests {
 
     #[test]
     fn detection_deadline_grows_with_timeout_and_local_health() {
-        let (event, timeout) = (
-            by_event(&[K::BrokerCrashed], 500),
-            by_timeout(&[K::BrokerUnresponsive], 2000),
-        );
+        let event = by_event(&[K::BrokerCrashed], 500);
+        let timeout = by_timeout(&[K::BrokerUnresponsive], 2000);
         let within = |deadline: FindingDeadline, learnt, local_health| {
             deadline
                 .deadline(Duration::from_millis(learnt), local_health)

@@ -102,7 +102,8 @@ impl Checks {
             Cancel::NotWritten => false,
         };
         if !is_unavoidable {
-            let (call, cancel) = (late.call.0, late.cancel);
+            let call = late.call.0;
+            let cancel = late.cancel;
             let what = format!(
                 "{partition} has lost its replica on {broker} through request {call} (its \
                  cancel: {cancel:?})"

@@ -325,7 +325,8 @@ impl Checks {
 
     pub(super) fn check_lost_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
-        let (lost, unread) = (truth.lost_ranges(), scene.consumers.losses());
+        let lost = truth.lost_ranges();
+        let unread = scene.consumers.losses();
         let found = lost.len().saturating_add(unread.len());
         if self.losses_reported < found {
             self.losses_reported = found;
@@ -372,7 +373,8 @@ impl Checks {
             Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
         };
         *count = count.saturating_add(1);
-        let (count, most) = (*count, most.saturating_mul(faults));
+        let count = *count;
+        let most = most.saturating_mul(faults);
         if most < count {
             return scene.fail(
                 "L6",

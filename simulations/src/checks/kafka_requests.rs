@@ -159,7 +159,8 @@ impl Checks {
             let mut others = brokers
                 .iter()
                 .filter(|broker| **broker != target && *broker != at_fault);
-            let (faults, now) = (&scene.fault_history, scene.now);
+            let faults = &scene.fault_history;
+            let now = scene.now;
             scene.trio_healthy_for(data_age_max)
                 && others.clone().next().is_some()
                 && others.all(|broker| {
@@ -313,7 +314,8 @@ fn check_min_isr_kept(
 /// A new active controller resets this time, as all brokers have to find it first. If the trio has
 /// had a fault, a slow process, disk or link may delay data up to [`AFTEREFFECTS_MAX`].
 fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
-    let (truth, policy) = (scene.kafka.truth(), scene.policy);
+    let truth = scene.kafka.truth();
+    let policy = scene.policy;
     let ages = [
         policy.limits.topology_age_max,
         METADATA_LAG_AGE_MAX,
@@ -587,7 +589,8 @@ mod tests {
 
     #[test]
     fn unregistering_a_healthy_broker_that_min_isr_needs_is_a_violation() {
-        let (fine, wrong) = (None, Some("8"));
+        let fine = None;
+        let wrong = Some("8");
         let mut cluster = TestCluster::new();
         assert_eq!(
             cluster.unregistered(ONE),
@@ -650,7 +653,8 @@ mod tests {
     #[test]
     fn removal_that_drops_the_broker_or_waits_for_a_replica_is_a_violation() {
         let mut cluster = TestCluster::new();
-        let (wrong, other) = (Some("8"), &[3, 1, 2][..]);
+        let wrong = Some("8");
+        let other = &[3, 1, 2][..];
         assert_eq!(cluster.removed(&[&[2, 3], other, &[2, 3, 1]]), None);
         assert_eq!(
             cluster.removed(&[&[2, 3]]),
@@ -757,7 +761,8 @@ mod tests {
         assert_eq!(sends(Some(ids(&[4, 3, 2]))), Some("S2"));
         assert_eq!(sends(None), Some("S2"));
         let owner = SettingOwner::Topic(partition.topic);
-        let (name, value) = ("retention.ms".to_owned(), Some("1000".to_owned()));
+        let name = "retention.ms".to_owned();
+        let value = Some("1000".to_owned());
         let setting = SettingChange {
             owner,
             name: name.clone(),

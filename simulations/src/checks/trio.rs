@@ -141,10 +141,8 @@ impl Checks {
 
     pub(super) fn check_sizes(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
-        let (brokers, lines) = (
-            truth.registered_count().saturating_add(8),
-            truth.longest_queues(),
-        );
+        let brokers = truth.registered_count().saturating_add(8);
+        let lines = truth.longest_queues();
         for (id, machine) in scene.machines {
             let Some(process) = machine.process.as_ref() else {
                 continue;
@@ -256,11 +254,9 @@ impl Checks {
 
 /// Returns the size and the limit of everything that a process holds.
 fn sizes(process: &Process, brokers: usize) -> Vec<(&'static str, usize, usize)> {
-    let (state, peer, backlog) = (
-        process.controller.state(),
-        process.peer.status(),
-        process.controller.backlog(),
-    );
+    let state = process.controller.state();
+    let peer = process.peer.status();
+    let backlog = process.controller.backlog();
     let unsnapped =
         usize::try_from(peer.last_index.0.saturating_sub(peer.snapshot.0)).unwrap_or(usize::MAX);
     let each = |most: usize| brokers.saturating_mul(most);

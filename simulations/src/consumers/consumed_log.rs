@@ -91,7 +91,8 @@ impl ConsumedLog {
     }
 
     fn check_acknowledged(&mut self) -> Vec<RecordLoss> {
-        let (runs, end) = (&self.epoch_starts, self.end);
+        let runs = &self.epoch_starts;
+        let end = self.end;
         let mut losses = Vec::new();
         self.acknowledged.retain(|by, at| {
             let passed = *at < end;

@@ -47,7 +47,8 @@ impl TestCluster {
 
     fn run_until(&mut self, end: Timestamp) {
         loop {
-            let (kafka_due, consumer_due) = (self.kafka.next_due(), self.readers.next_at());
+            let kafka_due = self.kafka.next_due();
+            let consumer_due = self.readers.next_at();
             let Some(next) = kafka_due
                 .into_iter()
                 .chain(consumer_due)

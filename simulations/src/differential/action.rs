@@ -160,7 +160,8 @@ impl Action {
             replicas: Some(ids(replicas)),
             factor_change: ReplicationFactorChange::Allowed,
         };
-        let (faulty_broker, two_replicas) = (BrokerId(1), state == InitialState::Reassigning);
+        let faulty_broker = BrokerId(1);
+        let two_replicas = state == InitialState::Reassigning;
         let removal =
             ScriptRequest::ReassignTogether([ids(&[2, 3]), ids(&[3, 1, 2]), ids(&[2, 3, 1])]);
         let cancel = ScriptRequest::Reassign {

@@ -98,7 +98,8 @@ pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Dif
         action: recorded.action,
         stage: ReadingStage::Before,
     };
-    let (left, right) = (stages(recorded), stages(simulated));
+    let left = stages(recorded);
+    let right = stages(simulated);
     if left != right {
         found.push(differs.difference(RecordField::Stage, left, right));
         return found;
@@ -179,7 +180,8 @@ impl DifferenceContext {
     ) {
         let keys: BTreeSet<&String> = left.keys().chain(right.keys()).collect();
         for key in keys {
-            let (recorded, simulated) = (left.get(key), right.get(key));
+            let recorded = left.get(key);
+            let simulated = right.get(key);
             if recorded != simulated {
                 let text = |value: Option<&String>| value.cloned().unwrap_or_default();
                 let difference = self.difference(field, text(recorded), text(simulated));

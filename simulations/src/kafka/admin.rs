@@ -440,7 +440,8 @@ impl Kafka {
             .topics
             .get(&id)
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let (count, first) = (topic.partitions.len(), topic.partitions.first().copied());
+        let count = topic.partitions.len();
+        let first = topic.partitions.first().copied();
         if existing.saturating_add(lists.len()) <= count {
             return Err(ResponseError::InvalidPartitions);
         }

@@ -104,11 +104,10 @@ impl Kafka {
     fn add_initial_broker(&mut self, spec: &BrokerSpec) {
         self.metadata_log_end = self.metadata_log_end.saturating_add(2);
         self.last_incarnation = self.last_incarnation.saturating_add(1);
-        let (incarnation, epoch) = (
-            IncarnationId(self.last_incarnation),
-            BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX)),
-        );
-        let (last_heartbeat, metadata_read_to) = (self.now, self.metadata_log_end);
+        let incarnation = IncarnationId(self.last_incarnation);
+        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
+        let last_heartbeat = self.now;
+        let metadata_read_to = self.metadata_log_end;
         let registered = BrokerRegistration {
             epoch,
             incarnation,

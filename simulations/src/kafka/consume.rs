@@ -55,7 +55,8 @@ impl Kafka {
         if replica.leader_state.is_none() {
             return Answer::Error(ResponseError::NotLeaderOrFollower);
         }
-        let (first, end) = (request.offset.0, replica.high_watermark);
+        let first = request.offset.0;
+        let end = replica.high_watermark;
         if replica.log.end() < first {
             return Answer::Error(ResponseError::OffsetOutOfRange);
         }

@@ -235,7 +235,8 @@ impl FaultKind {
     /// Returns whether two faults set the same property of a target, such as the state of a
     /// listener or of the disk. Only one of them can then be active at a time.
     pub(crate) fn overlaps(self, other: Self) -> bool {
-        let (own, others) = (self.affected_listeners(), other.affected_listeners());
+        let own = self.affected_listeners();
+        let others = other.affected_listeners();
         let same_listener =
             own == others || own == AffectedListeners::All || others == AffectedListeners::All;
         same_listener && self.affected_property() == other.affected_property()

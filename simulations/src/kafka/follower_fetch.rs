@@ -90,7 +90,8 @@ impl Kafka {
         let now = self.now;
         self.update_steady_traffic();
         let mut copied = CopiedBytes::default();
-        let (mut partly_copied, mut throttled) = (Vec::new(), BTreeMap::new());
+        let mut partly_copied = Vec::new();
+        let mut throttled = BTreeMap::new();
         for index in self.hosted(id) {
             let due = |replica: &&Replica| matches!(replica.fetch_state, FetchState::CatchingUp(at) | FetchState::Throttled(at) if at <= now);
             let Some(partition) = self.partition(index) else {

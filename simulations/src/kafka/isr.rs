@@ -189,7 +189,8 @@ impl Kafka {
         if self.brokers.get(&id).is_none_or(blocked) {
             return;
         }
-        let (now, lag_max) = (self.now, self.settings.replica_lag_max);
+        let now = self.now;
+        let lag_max = self.settings.replica_lag_max;
         for index in self.hosted(id) {
             // The constant writes of clients only matter for partitions with lagging followers.
             if !self.leads(index, id)

@@ -48,10 +48,8 @@ impl Kafka {
         for (index, state) in &changes {
             self.append_writes_until_now(*index);
             if let Some(partition) = self.partition_mut(*index) {
-                let (id, before) = (
-                    partition.id,
-                    std::mem::replace(&mut partition.state, Arc::clone(state)),
-                );
+                let id = partition.id;
+                let before = std::mem::replace(&mut partition.state, Arc::clone(state));
                 let is_removed = |broker: &&BrokerId| {
                     !state.replicas.contains(broker) && !before.adding.contains(broker)
                 };
@@ -167,7 +165,8 @@ impl Kafka {
 
     fn schedule_apply(&mut self, id: BrokerId, batch: &MetadataBatch) {
         let read = self.random_time(self.version.metadata_delay());
-        let (mut elected, mut others) = (0_usize, 0_usize);
+        let mut elected = 0_usize;
+        let mut others = 0_usize;
         for (index, state) in &batch.changes {
             let view = self
                 .partition(*index)
@@ -188,7 +187,8 @@ impl Kafka {
             .max(broker.busy_until)
             .max(broker.reading_metadata_since.unwrap_or(read));
         broker.busy_until = begins.plus(work);
-        let (at, reading) = (broker.busy_until, broker.metadata_read_session);
+        let at = broker.busy_until;
+        let reading = broker.metadata_read_session;
         self.schedule_broker_task(at, id, BrokerTask::ApplyMetadata(reading));
     }
 
@@ -315,9 +315,11 @@ impl Kafka {
         if self.changed_partitions.is_empty() && !self.brokers_or_topics_changed {
             return;
         }
-        let (brokers, topics) = (self.topology_registrations(), self.topology_topics());
+        let brokers = self.topology_registrations();
+        let topics = self.topology_topics();
         let topology = Arc::make_mut(&mut self.topology);
-        (topology.brokers, topology.topics) = (brokers, topics);
+        topology.brokers = brokers;
+        topology.topics = topics;
         for index in std::mem::take(&mut self.changed_partitions) {
             let Some(partition) = self.partitions.get(index.0) else {
                 continue;

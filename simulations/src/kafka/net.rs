@@ -133,10 +133,8 @@ impl Kafka {
         };
         connection.in_flight.push_back((call, request));
         connection.last_request_arrival = connection.last_request_arrival.max(earliest);
-        let (arrives, opened) = (
-            connection.last_request_arrival,
-            connection.state == ConnectionState::Open,
-        );
+        let arrives = connection.last_request_arrival;
+        let opened = connection.state == ConnectionState::Open;
         if opened {
             self.schedule_at(arrives, ModelEvent::RequestArrived(socket));
         }
@@ -182,10 +180,8 @@ impl Kafka {
         ) {
             return;
         }
-        let (connection_id, asked) = (
-            connection.id,
-            connection.state == ConnectionState::Connecting,
-        );
+        let connection_id = connection.id;
+        let asked = connection.state == ConnectionState::Connecting;
         let path_state = self.path_state(connection_id);
         if let Connectivity::Frozen(_) = path_state.connectivity {
             // The client keeps trying to connect until the path opens.
@@ -200,7 +196,8 @@ impl Kafka {
             return;
         };
         connection.state = ConnectionState::Open;
-        let (call, waiting) = (connection.opened_by, connection.in_flight.len());
+        let call = connection.opened_by;
+        let waiting = connection.in_flight.len();
         let arrives = connection.last_request_arrival.max(self.now);
         if asked {
             self.deliver_event(socket, call, ClientEvent::Opened);
@@ -356,7 +353,9 @@ impl Kafka {
         let Some(connection) = self.connections.get(&socket) else {
             return;
         };
-        let (connection_id, call, state) = (connection.id, connection.opened_by, connection.state);
+        let connection_id = connection.id;
+        let call = connection.opened_by;
+        let state = connection.state;
         let last_delivery = connection.last_delivery;
         let event = match state {
             ConnectionState::Connecting | ConnectionState::ConnectingForRequest => {

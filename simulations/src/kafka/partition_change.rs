@@ -81,7 +81,8 @@ pub(super) struct PartitionChange<'a> {
 
 impl<'a> PartitionChange<'a> {
     pub(super) fn new(kafka: &'a Kafka, partition: &'a Partition) -> Self {
-        let (old, min_isr) = (partition.state.as_ref(), kafka.min_isr(partition));
+        let old = partition.state.as_ref();
+        let min_isr = kafka.min_isr(partition);
         Self {
             old,
             kafka,
@@ -184,10 +185,8 @@ impl<'a> PartitionChange<'a> {
                 .copied()
                 .collect()
         };
-        let (isr, replicas) = (
-            without_removed(&self.next.isr),
-            without_removed(&self.next.replicas),
-        );
+        let isr = without_removed(&self.next.isr);
+        let replicas = without_removed(&self.next.replicas);
         let all_of = |wanted: &[BrokerId]| wanted.iter().all(|broker| isr.contains(broker));
         let before = self
             .next

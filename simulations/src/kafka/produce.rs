@@ -222,10 +222,8 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
-        let (common, acked) = (
-            partition.acknowledged_log.common_records(log),
-            partition.acknowledged_log.end(),
-        );
+        let common = partition.acknowledged_log.common_records(log);
+        let acked = partition.acknowledged_log.end();
         if common < acked.min(newest) {
             let lost = LostRange {
                 partition: partition.id,

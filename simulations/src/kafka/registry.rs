@@ -46,10 +46,8 @@ impl Kafka {
         if broker.phase != BrokerPhase::Starting {
             return;
         }
-        let (incarnation, unclean) = (
-            broker.incarnation,
-            broker.last_shutdown == Shutdown::Unclean,
-        );
+        let incarnation = broker.incarnation;
+        let unclean = broker.last_shutdown == Shutdown::Unclean;
         let connected = self.link_to_active_controller(id) == Connectivity::Open;
         if !connected
             || self.working_controller().is_none()
@@ -172,10 +170,8 @@ impl Kafka {
 
     pub(super) fn send_heartbeat(&mut self, id: BrokerId) {
         let interval = self.settings.heartbeat_interval;
-        let (controller_works, link) = (
-            self.working_controller().is_some(),
-            self.link_to_active_controller(id),
-        );
+        let controller_works = self.working_controller().is_some();
+        let link = self.link_to_active_controller(id);
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
@@ -318,7 +314,8 @@ impl Kafka {
         let Some(broker) = self.brokers.get(&id) else {
             return;
         };
-        let (link, epoch) = (self.link_to_active_controller(id), broker.epoch);
+        let link = self.link_to_active_controller(id);
+        let epoch = broker.epoch;
         if link != Connectivity::Open || self.working_controller().is_none() {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }

@@ -114,7 +114,8 @@ impl Kafka {
         let Some(partition) = self.partition(index) else {
             return;
         };
-        let (flow, span) = (partition.write_rate, now.since(partition.written_until));
+        let flow = partition.write_rate;
+        let span = now.since(partition.written_until);
         if flow == super::spec::WriteRate::default() || span.is_zero() {
             return;
         }
@@ -347,7 +348,8 @@ impl Kafka {
                     .iter_mut()
                     .for_each(|replica| replica.caught_up_at = since(replica.broker));
                 let common = partition.acknowledged_log.common_records(&log);
-                let (acked, id) = (partition.acknowledged_log.end(), partition.id);
+                let acked = partition.acknowledged_log.end();
+                let id = partition.id;
                 if common < acked && partition.state.leader_epoch == epoch {
                     partition.acknowledged_log = partition.acknowledged_log.truncated(common);
                     self.lost_ranges.push(LostRange {
@@ -430,7 +432,8 @@ impl Kafka {
 
 impl LeaderState {
     fn new(state: &PartitionState) -> Self {
-        let (epoch, partition_epoch) = (state.leader_epoch, state.partition_epoch);
+        let epoch = state.leader_epoch;
+        let partition_epoch = state.partition_epoch;
         Self {
             epoch,
             partition_epoch,

@@ -110,8 +110,8 @@ impl Kafka {
             }
             ClusterRequest::DescribeLogDirs => self.log_dirs(socket, id),
             ClusterRequest::DescribeConfigs => {
-                let ((broker_throttles, topic_throttles), view) =
-                    (self.throttles(id), self.topology_seen_by(id));
+                let (broker_throttles, topic_throttles) = self.throttles(id);
+                let view = self.topology_seen_by(id);
                 let min_isr = view
                     .topics
                     .iter()

@@ -67,8 +67,9 @@ impl Quota {
     /// allows all bytes that still count.
     fn next_copy_at(&self, now: Timestamp) -> Option<Timestamp> {
         let left = self.bytes_per_s?.saturating_sub(self.steady_bytes_per_s);
-        let (mut counted, mut sum, mut at) =
-            (self.copied.iter().peekable(), self.copied_bytes, now);
+        let mut counted = self.copied.iter().peekable();
+        let mut sum = self.copied_bytes;
+        let mut at = now;
         for _ in 0..=self.copied.len() {
             while let Some((_, bytes)) =
                 counted.next_if(|(copied, _)| copied.plus(timing::QUOTA_WINDOW) <= at)
@@ -410,7 +411,8 @@ impl Kafka {
         id: BrokerId,
         throttled: &BTreeMap<PartitionIndex, Timestamp>,
     ) {
-        let (now, lag_max) = (self.now, self.settings.replica_lag_max);
+        let now = self.now;
+        let lag_max = self.settings.replica_lag_max;
         for (index, until) in throttled {
             let Some(partition) = self.partition_mut(*index) else {
                 continue;
@@ -470,7 +472,8 @@ impl Kafka {
         let at = self.now.plus(timing::NEXT_FETCH);
         let ids: Vec<BrokerId> = self.brokers.keys().copied().collect();
         for id in ids {
-            let (mut throttled, mut unthrottled) = (BTreeMap::new(), Vec::new());
+            let mut throttled = BTreeMap::new();
+            let mut unthrottled = Vec::new();
             for index in self.hosted(id) {
                 let Some(partition) = self.partition(index) else {
                     continue;

@@ -155,10 +155,8 @@ impl Truth<'_> {
 
     /// Returns how long a broker has read the metadata log without interruption.
     pub fn reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
-        let (since, now) = (
-            self.kafka.brokers.get(&id)?.reading_metadata_since?,
-            self.kafka.now,
-        );
+        let since = self.kafka.brokers.get(&id)?.reading_metadata_since?;
+        let now = self.kafka.now;
         (since <= now).then(|| now.since(since))
     }
 

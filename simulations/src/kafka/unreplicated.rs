@@ -23,7 +23,8 @@ impl Kafka {
         let Some(leading) = replica.leader_state.as_ref().filter(|_| records != 0) else {
             return;
         };
-        let (epoch, to) = (leading.epoch, replica.log.end());
+        let epoch = leading.epoch;
+        let to = replica.log.end();
         let newer = |other: &Replica| {
             other
                 .leader_state

@@ -50,7 +50,8 @@ impl ActuatorTest {
         let brokers = plan.brokers.iter().map(|broker| broker.id).collect();
         let actuator = KafkaRunner::new(brokers, PollIntervals::default(), bug);
         actuator.set_role(NodeRole::Leader(TERM));
-        let (kafka, now) = (Kafka::new(&plan, 1), plan.start);
+        let kafka = Kafka::new(&plan, 1);
+        let now = plan.start;
         let mut bench = Self {
             kafka,
             now,
@@ -222,7 +223,8 @@ impl ActuatorTest {
     /// Returns an election that moves a partition to another in-sync replica.
     fn elect(&self, id: PartitionId) -> Action {
         let truth = self.kafka.truth();
-        let (now, leader) = (truth.partition(id).unwrap(), truth.leader(id));
+        let now = truth.partition(id).unwrap();
+        let leader = truth.leader(id);
         let first = *now
             .isr
             .iter()

@@ -323,7 +323,8 @@ impl BugInjector {
             .iter()
             .filter(|step| step.when == StepCondition::Immediately)
         {
-            let (operation, step) = (self.next_operation_id(), Box::new(step.clone()));
+            let operation = self.next_operation_id();
+            let step = Box::new(step.clone());
             altered.push(Effect::Apply {
                 operation,
                 step,

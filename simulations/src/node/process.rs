@@ -281,7 +281,8 @@ impl Process {
                 Output::Persist(persist) => context.outputs.push(ProcessOutput::Persist(persist)),
                 Output::Committed(committed) => {
                     for record in committed.records {
-                        let (index, entry) = (record.index, record.bytes.to_vec());
+                        let index = record.index;
+                        let entry = record.bytes.to_vec();
                         self.queue
                             .push_back(QueuedInput::Controller(Event::Committed { index, entry }));
                         self.queue.push_back(QueuedInput::RecordCommitted);

@@ -57,8 +57,9 @@ fn has_changes(plan: &RandomWorld) -> bool {
 }
 
 pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
-    let (mut rng, mut episodes, mut drained) =
-        (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
+    let mut rng = SimRng::for_purpose(plan.seed, "changes");
+    let mut episodes = Vec::new();
+    let mut drained = None;
     if !has_changes(plan) {
         return episodes;
     }

@@ -138,7 +138,8 @@ mod tests {
     use crate::scenario::{Command, WorldSettings, commands_of};
 
     fn setting(seed: u64, brokers: u16) -> WorldSettings {
-        let (span, injected) = (Duration::from_secs(600), InjectedBug::None);
+        let span = Duration::from_secs(600);
+        let injected = InjectedBug::None;
         RandomWorld {
             seed,
             span,

@@ -184,11 +184,9 @@ impl fmt::Display for Command {
             Self::Node(node, what) => write_node_action(f, *node, *what),
             Self::Link(from, to, fault) => {
                 let cut = if fault.cut == Cut::Yes { " cut" } else { "" };
-                let (loss, twice, late) = (
-                    fault.loss_permille,
-                    fault.duplicate_permille,
-                    Span(fault.delay_max),
-                );
+                let loss = fault.loss_permille;
+                let twice = fault.duplicate_permille;
+                let late = Span(fault.delay_max);
                 write!(
                     f,
                     "link {from} {to}{cut} loss={loss} duplicate={twice} delay={late}"

@@ -37,7 +37,8 @@ impl RecordedRun {
         let (Command::World(setting), _) = commands.first()? else {
             return None;
         };
-        let (setting, world) = ((**setting).clone(), player.world()?);
+        let setting = (**setting).clone();
+        let world = player.world()?;
         Some(Self {
             settings: setting,
             commands: commands.to_vec(),
@@ -83,7 +84,8 @@ mod tests {
         let summary = recorded(include_str!("../../crash/leader-killed.scn"))
             .compare()
             .expect("a world");
-        let (with, alone) = (summary.with_tanist, summary.kafka_alone);
+        let with = summary.with_tanist;
+        let alone = summary.kafka_alone;
         let seconds = Duration::from_secs;
         // If a follower leaves the ISR, the leader begins a new epoch and refuses writes for a
         // moment.
@@ -204,10 +206,8 @@ mod tests {
         };
         assert_eq!(recorded.replay_kafka_alone().world().map(did), Some((0, 0)));
         let summary = recorded.compare().expect("a world");
-        let (with, alone) = (
-            summary.with_tanist.leaderless.longest,
-            summary.kafka_alone.leaderless.longest,
-        );
+        let with = summary.with_tanist.leaderless.longest;
+        let alone = summary.kafka_alone.leaderless.longest;
         assert!(0 < summary.operator_requests && with < alone, "{summary:?}");
     }
 

@@ -56,8 +56,10 @@ pub struct CommandParser {
 
 /// Parses a whole scenario without its output.
 pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
-    let (mut blocks, mut comments) = (Vec::new(), String::new());
-    let (mut parser, mut validator) = (CommandParser::default(), Validator::default());
+    let mut blocks = Vec::new();
+    let mut comments = String::new();
+    let mut parser = CommandParser::default();
+    let mut validator = Validator::default();
     let mut lines = text.lines().enumerate().peekable();
     while let Some((place, line)) = lines.next() {
         if line.trim().is_empty() || line.starts_with('#') {

@@ -173,7 +173,8 @@ pub(super) fn parse_node_setting(
 }
 
 pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
-    let (from, to) = (parse_node(at, rest.first())?, parse_node(at, rest.get(1))?);
+    let from = parse_node(at, rest.first())?;
+    let to = parse_node(at, rest.get(1))?;
     if from == to {
         return Err(parse_error(
             at,
@@ -326,7 +327,8 @@ pub(super) fn parse_operator_action(
 /// Reads a question as the command line writes it, or in plain English.
 pub(super) fn parse_question(words: &[&str]) -> Option<RequestBody> {
     read_command(words).or_else(|| {
-        let (names, focus) = (Names::default(), Focus::default());
+        let names = Names::default();
+        let focus = Focus::default();
         let context = Context {
             names: &names,
             focus: &focus,

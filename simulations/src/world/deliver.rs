@@ -67,10 +67,8 @@ impl World {
             machine.pending_inputs.extend(what);
             return Ok(());
         }
-        let (was_empty, busy) = (
-            machine.pending_inputs.is_empty(),
-            self.now < machine.busy_until,
-        );
+        let was_empty = machine.pending_inputs.is_empty();
+        let busy = self.now < machine.busy_until;
         machine.pending_inputs.extend(what);
         let next = if busy {
             None
@@ -214,7 +212,8 @@ impl World {
     }
 
     fn persist(&mut self, node: NodeId, persist: tanist_core::consensus::Persist) {
-        let (token, synced) = (persist.token, persist.must_sync);
+        let token = persist.token;
+        let synced = persist.must_sync;
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else {
             return;

@@ -211,10 +211,8 @@ impl World {
             } else {
                 finding_deadlines(fault.kind)
             };
-            let (has_fault, truth) = (
-                self.fault_history.is_active(Some(broker)),
-                self.kafka.truth(),
-            );
+            let has_fault = self.fault_history.is_active(Some(broker));
+            let truth = self.kafka.truth();
             let controller = truth.affected_controller(fault.kind, broker);
             let hits_active_controller =
                 controller.is_some() && controller == truth.active_controller();

@@ -92,10 +92,12 @@ impl GroupReader {
         more: impl Iterator<Item = PartitionId>,
     ) -> GroupsReading {
         self.connect(topology).await;
-        let (names, now) = (PartitionNames::of(topology), clock::timestamp());
+        let names = PartitionNames::of(topology);
+        let now = clock::timestamp();
         self.denied
             .retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
-        let (names, denied) = (&names, &self.denied);
+        let names = &names;
+        let denied = &self.denied;
         let answers = self
             .links
             .iter_mut()
@@ -121,10 +123,8 @@ impl GroupReader {
             self.look_up(names, partitions.iter().map(|id| (*id, point)).collect())
                 .await
         };
-        let (starts, stable) = (
-            look_up(LogPoint::Start).await,
-            look_up(LogPoint::LastStable).await,
-        );
+        let starts = look_up(LogPoint::Start).await;
+        let stable = look_up(LogPoint::LastStable).await;
         let ends = look_up(LogPoint::HighWatermark).await;
         reading.wall_ms = clock::wall_ms();
         let range = |id: &PartitionId| {
@@ -173,8 +173,9 @@ impl GroupReader {
 
     async fn connect(&mut self, topology: &Topology) {
         self.client.wait_for_takeover().await;
-        let (mut earlier, client, options) =
-            (std::mem::take(&mut self.links), &self.client, &self.options);
+        let mut earlier = std::mem::take(&mut self.links);
+        let client = &self.client;
+        let options = &self.options;
         let brokers = client
             .network
             .addresses()
@@ -325,7 +326,8 @@ impl Link {
                         })
                         .collect()
                 });
-                let (subscribes, commits) = (*protocol != GroupProtocol::None, commits.collect());
+                let subscribes = *protocol != GroupProtocol::None;
+                let commits = commits.collect();
                 let group = DescribedGroup {
                     coordinator: broker,
                     state: *state,

@@ -167,11 +167,9 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) async fn send(&self, request: Request) -> Result<Reply, CallError> {
-        let (open, within, names) = (
-            &*self.open,
-            self.within,
-            Arc::clone(&lock(&self.directory).topics),
-        );
+        let open = &*self.open;
+        let within = self.within;
+        let names = Arc::clone(&lock(&self.directory).topics);
         Ok(match request {
             Request::Ping => Reply::Pong(pong(&open.ping(within).await?, open)),
             Request::Topology
@@ -207,7 +205,8 @@ impl Exchange {
                 Reply::Quorum(quorum_reading(&open.quorum(within).await?).ok_or_else(incomplete)?)
             }
             Request::Offsets { hosted, led } => {
-                let (broker, sent_at) = (self.broker(), clock::timestamp());
+                let broker = self.broker();
+                let sent_at = clock::timestamp();
                 let log_ends = self
                     .list_offsets(&hosted, ReplicaSide::OwnLog, &names)
                     .await?;
@@ -576,7 +575,8 @@ fn log_dirs_reading(
     answer: &Answer<Vec<LogDir>>,
     names: &TopicNames,
 ) -> LogDirsReading {
-    let (mut replica_bytes, mut replica_dirs) = (BTreeMap::new(), BTreeMap::new());
+    let mut replica_bytes = BTreeMap::new();
+    let mut replica_dirs = BTreeMap::new();
     for (position, dir) in answer.body.iter().enumerate() {
         for replica in dir.replicas.iter().filter(|replica| !replica.future) {
             let Some((id, size)) = names
@@ -591,10 +591,8 @@ fn log_dirs_reading(
             }
         }
     }
-    let (sent_at, dirs) = (
-        clock::timestamp_of(answer.asked_at),
-        answer.body.iter().map(log_dir_state).collect(),
-    );
+    let sent_at = clock::timestamp_of(answer.asked_at);
+    let dirs = answer.body.iter().map(log_dir_state).collect();
     LogDirsReading {
         broker,
         sent_at,

@@ -124,10 +124,8 @@ impl Network for TcpNetwork {
                 format!("no address is known for {peer:?}"),
             )
         };
-        let (address, rights) = (
-            self.address(peer).ok_or_else(unknown)?,
-            self.rights(purpose),
-        );
+        let address = self.address(peer).ok_or_else(unknown)?;
+        let rights = self.rights(purpose);
         let options = Options {
             rights,
             connect_within: within,

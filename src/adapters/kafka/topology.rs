@@ -31,10 +31,8 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
         }
     }
     if let Some(cluster) = cluster {
-        (topology.cluster, topology.brokers) = (
-            ClusterId(cluster.cluster_id.clone()),
-            registrations(cluster),
-        );
+        topology.cluster = ClusterId(cluster.cluster_id.clone());
+        topology.brokers = registrations(cluster);
         topology.add_unlisted_brokers(cluster.includes_fenced);
     }
     topology

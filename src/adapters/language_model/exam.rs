@@ -25,7 +25,9 @@ impl LanguageModel {
         tools: &Value,
         mut progress: impl FnMut(usize, usize) + Send,
     ) -> ExamResult {
-        let (began, questions, mut result) = (clock::now(), questions(), ExamResult::default());
+        let began = clock::now();
+        let questions = questions();
+        let mut result = ExamResult::default();
         for (done, question) in questions.iter().enumerate() {
             progress(done, questions.len() + 1);
             let review = self.review(&question.brief, ANSWER_TIMEOUT).await;
@@ -47,10 +49,8 @@ impl LanguageModel {
     }
 
     async fn calls_a_tool(&self, tools: &Value) -> bool {
-        let (question, unread) = (
-            [ChatMessage::Person(CHAT_QUESTION.to_owned())],
-            watch::Sender::new(ModelTurn::Off),
-        );
+        let question = [ChatMessage::Person(CHAT_QUESTION.to_owned())];
+        let unread = watch::Sender::new(ModelTurn::Off);
         let names = || {
             tools
                 .as_array()

@@ -136,13 +136,12 @@ impl LedgerTask {
             LedgerCommand::ReadCheckpoint(reply) => self.disk.read_checkpoint(reply),
             LedgerCommand::SendFrame(to, frame) => self.send(to, frame),
             LedgerCommand::Status(reply) => {
-                let (peer, links) = (
-                    self.peer.status(),
-                    self.links
-                        .as_ref()
-                        .map(PeerLinks::status)
-                        .unwrap_or_default(),
-                );
+                let peer = self.peer.status();
+                let links = self
+                    .links
+                    .as_ref()
+                    .map(PeerLinks::status)
+                    .unwrap_or_default();
                 drop(reply.send(LedgerStatus {
                     peer,
                     links,

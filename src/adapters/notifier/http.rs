@@ -88,8 +88,11 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     pub(super) fn json(url: &'a str, body: &Json, advice: &'static str) -> Self {
-        let (method, body) = (Method::POST, body.to_string().into_bytes());
-        let (authorization, headers, content_type) = (None, Vec::new(), "application/json");
+        let method = Method::POST;
+        let body = body.to_string().into_bytes();
+        let authorization = None;
+        let headers = Vec::new();
+        let content_type = "application/json";
         Self {
             url,
             method,
@@ -131,7 +134,8 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
         .send()
         .await;
     let response = sent.map_err(|error| transport_error(&host, error))?;
-    let (status, retry_after) = (response.status(), retry_after(response.headers()));
+    let status = response.status();
+    let retry_after = retry_after(response.headers());
     let answer = read_body(response, ANSWER_BYTES_MAX)
         .await
         .map_err(|error| transport_error(&host, error))?;

@@ -44,7 +44,8 @@ pub(super) enum Updates {
 pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> BTreeSet<String> {
     for new in active {
         let Some(alert) = alerts.get_mut(&new.key) else {
-            let (notification, deliveries) = (new.clone(), BTreeMap::new());
+            let notification = new.clone();
+            let deliveries = BTreeMap::new();
             let alert = SentAlert {
                 notification,
                 version: 1,
@@ -107,8 +108,9 @@ pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
         }
         if own.version < theirs.version {
             own.notification = theirs.notification;
-            (own.version, own.began_with, own.ended_wall_ms) =
-                (theirs.version, theirs.began_with, theirs.ended_wall_ms);
+            own.version = theirs.version;
+            own.began_with = theirs.began_with;
+            own.ended_wall_ms = theirs.ended_wall_ms;
             learned = true;
         }
     }
@@ -200,7 +202,8 @@ mod tests {
         };
         let mut alerts = SentAlerts::new();
         let mut current = notification("inc-4", AlertLevel::Ticket, "b1 is down");
-        let (mut received, mut is_up) = (Vec::new(), true);
+        let mut received = Vec::new();
+        let mut is_up = true;
         for event in events.split(' ') {
             match event {
                 "page" => current.level = AlertLevel::Page,

@@ -45,7 +45,8 @@ impl ReceiverTask {
         options: Arc<NotifierOptions>,
         shared: Arc<watch::Sender<Shared>>,
     ) -> Self {
-        let (wishes, attempts) = (receiver.wishes(), BTreeMap::new());
+        let wishes = receiver.wishes();
+        let attempts = BTreeMap::new();
         Self {
             receiver,
             wishes,
@@ -213,7 +214,8 @@ impl ReceiverTask {
         });
         attempts.last = clock::now();
         let Err(error) = result else {
-            (attempts.failures, self.failures) = (0, 0);
+            attempts.failures = 0;
+            self.failures = 0;
             // Reminders are many, and their receivers accept them at any rate.
             let pause = self.options.timing.message_interval;
             return if self.receiver.needs_reminders() {

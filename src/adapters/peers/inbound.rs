@@ -27,7 +27,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Accepts connections until the task is aborted. This also closes the accepted connections.
 pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
     let mut places: Places<AbortHandle> = Places::new(HANDSHAKES_MAX, HANDSHAKES_PER_MACHINE_MAX);
-    let (mut handshakes, mut accepted) = (JoinSet::new(), JoinSet::new());
+    let mut handshakes = JoinSet::new();
+    let mut accepted = JoinSet::new();
     loop {
         while accepted.try_join_next().is_some() {}
         tokio::select! {

@@ -129,7 +129,8 @@ impl AuditStore {
     /// Starts the thread of the store. Call [`Self::reopen`] next.
     pub fn new(options: AuditOptions) -> Self {
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
-        let (dir, identity) = (options.dir.clone(), options.identity.clone());
+        let dir = options.dir.clone();
+        let identity = options.identity.clone();
         // If the thread cannot start, it drops the receiver, and every request returns `Stopped`.
         let _ = thread::Builder::new()
             .name("audit-store".to_owned())

@@ -295,7 +295,8 @@ fn read_identity(
         .map_err(|e| failed(e.into()))?;
     let identity: wire::StoredIdentity = read_state(dir, &state, IDENTITY)?;
     if identity.format_version != FORMAT_VERSION {
-        let (found, wanted) = (identity.format_version, FORMAT_VERSION);
+        let found = identity.format_version;
+        let wanted = FORMAT_VERSION;
         return Err(StoreError::OtherVersion {
             dir: dir.to_owned(),
             found,
@@ -303,7 +304,8 @@ fn read_identity(
         });
     }
     if identity.kafka_cluster_id != owner.cluster.0 {
-        let (found, wanted) = (ClusterId(identity.kafka_cluster_id), owner.cluster.clone());
+        let found = ClusterId(identity.kafka_cluster_id);
+        let wanted = owner.cluster.clone();
         return Err(StoreError::OtherCluster {
             dir: dir.to_owned(),
             found,
@@ -311,7 +313,8 @@ fn read_identity(
         });
     }
     if identity.node_id != owner.node.0 {
-        let (found, wanted) = (NodeId(identity.node_id), owner.node);
+        let found = NodeId(identity.node_id);
+        let wanted = owner.node;
         return Err(StoreError::OtherNode {
             dir: dir.to_owned(),
             found,

@@ -49,13 +49,11 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
         Person("olga".to_owned()),
         UserRole::Operator,
     )]));
-    let (local, (answer, asked)) = (
-        Visitor {
-            person: Person("somebody".to_owned()),
-            role: local,
-        },
-        recorder(),
-    );
+    let local = Visitor {
+        person: Person("somebody".to_owned()),
+        role: local,
+    };
+    let (answer, asked) = recorder();
     let site = Site::new(Arc::clone(&answer), local.clone(), SiteOptions::default());
     let access = Access {
         people,
@@ -129,7 +127,8 @@ impl Authority {
 #[tokio::test]
 async fn user_of_the_socket_is_identified_by_name() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, (answer, asked)) = (folder.path().join("s"), recorder());
+    let path = folder.path().join("s");
+    let (answer, asked) = recorder();
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let server = SocketServer::bind(&path).await.unwrap();
     let served = tokio::spawn(server.serve(answer, People::from(BTreeMap::new()), async {
@@ -178,7 +177,8 @@ async fn owner_of_a_certificate_gets_the_role_from_the_settings() {
 
 #[tokio::test]
 async fn unknown_or_missing_certificate_is_refused() {
-    let (authority, forger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let forger = Authority::new();
     let (address, asked) = port(Some(authority.files("node")), UserRole::Excluded).await;
     let forged = TlsFiles {
         ca: authority.files("node").ca,

@@ -16,7 +16,8 @@ type SummaryRow = [String; 4];
 
 /// Describes the comparison: a sentence with the result, then a table of the numbers, then notes.
 pub(super) fn text(compared: &Comparison) -> String {
-    let (with, alone) = (&compared.with_tanist, &compared.kafka_alone);
+    let with = &compared.with_tanist;
+    let alone = &compared.kafka_alone;
     let mut table = Table::new();
     table.load_style(NOTHING).force_no_tty();
     table.set_header(["", "with Tanist", "Kafka alone", "saved"]);
@@ -75,10 +76,8 @@ fn outage_rows(what: &str, with: &Outage, alone: &Outage) -> Vec<SummaryRow> {
 
 fn record_rows(with: &OutageSummary, alone: &OutageSummary) -> [SummaryRow; 2] {
     let more = difference(with.acknowledged_records, alone.acknowledged_records);
-    let (here, there) = (
-        grouped(with.acknowledged_records),
-        grouped(alone.acknowledged_records),
-    );
+    let here = grouped(with.acknowledged_records);
+    let there = grouped(alone.acknowledged_records);
     [
         [
             "acknowledged acks=all records".to_owned(),
@@ -110,7 +109,8 @@ fn duration_row(what: &str, with: Duration, alone: Duration) -> SummaryRow {
 
 /// Says how long clients had to wait, and whether they lost records.
 fn result(compared: &Comparison) -> String {
-    let (with, alone) = (&compared.with_tanist, &compared.kafka_alone);
+    let with = &compared.with_tanist;
+    let alone = &compared.kafka_alone;
     let worst = |what: &str, with: &Outage, alone: &Outage| {
         let longest = (seconds(with.longest), seconds(alone.longest));
         format!(
@@ -176,11 +176,9 @@ fn notes(compared: &Comparison) -> Vec<String> {
 
 /// Returns the summary as JSON, without records if no client writes.
 pub(super) fn json(compared: &Comparison) -> Value {
-    let (with, alone, writes) = (
-        &compared.with_tanist,
-        &compared.kafka_alone,
-        compared.settings.writes,
-    );
+    let with = &compared.with_tanist;
+    let alone = &compared.kafka_alone;
+    let writes = compared.settings.writes;
     json!({
         "resolution_ms": millis(with.resolution),
         "writes_per_s": writes,
@@ -258,10 +256,8 @@ mod tests {
     use tanist_sim::scenario::WorldSettings;
 
     fn outage_of(partitions: u64, longest_ms: u64, together_ms: u64, lasting: u64) -> Outage {
-        let (longest, together) = (
-            Duration::from_millis(longest_ms),
-            Duration::from_millis(together_ms),
-        );
+        let longest = Duration::from_millis(longest_ms);
+        let together = Duration::from_millis(together_ms);
         Outage {
             partitions,
             longest,

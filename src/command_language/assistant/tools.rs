@@ -54,9 +54,8 @@ const SUGGESTIONS: &str = "One of these, with your names and values: `replicas o
 
 /// Returns all tools. Their names are those of the commands that give the same answer.
 pub(crate) fn list() -> Vec<Tool> {
-    let (program, reads) = (Arguments::command(), || {
-        ToolAnnotations::new().read_only(true)
-    });
+    let program = Arguments::command();
+    let reads = || ToolAnnotations::new().read_only(true);
     let of_command = |(name, arguments): &(&str, &[&str])| {
         let command = program.find_subcommand(name)?;
         let fields: JsonObject = arguments
@@ -180,8 +179,9 @@ pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
             None => vec!["change".to_owned(), "list".to_owned()],
         },
         _ => {
-            let (program, mut words, mut last) =
-                (Arguments::command(), vec![name.clone()], Vec::new());
+            let program = Arguments::command();
+            let mut words = vec![name.clone()];
+            let mut last = Vec::new();
             for (argument, value) in values {
                 match program
                     .find_subcommand(&name)
@@ -344,7 +344,8 @@ mod tests {
             call("whatif", json!({ "failed": "b1, rack:a", "fault": "hang" })).unwrap(),
             question
         );
-        let (since, broker) = (std::time::Duration::from_secs(7200), Some(BrokerId(3)));
+        let since = std::time::Duration::from_secs(7200);
+        let broker = Some(BrokerId(3));
         let events = RequestBody::Events(EventFilter {
             since,
             topic: None,

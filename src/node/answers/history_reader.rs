@@ -56,8 +56,8 @@ impl HistoryReader {
         store: AuditStore,
         heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
     ) -> Self {
-        let (reviewer_problem, receiver_problems) =
-            (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
+        let reviewer_problem = watch::channel(None).1;
+        let receiver_problems = watch::channel(BTreeMap::new()).1;
         let permission_problem = watch::channel(PermissionProblem::default()).1;
         let wrong_address = watch::channel(None).1;
         Self {

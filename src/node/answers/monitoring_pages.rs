@@ -43,11 +43,9 @@ impl MonitoringPages {
         broker_addresses: BrokerAddresses,
         topic_metric_names: TopicMetricNames,
     ) -> Self {
-        let (status, prometheus, open_metrics) = (
-            Recent::for_duration(REUSE_FOR),
-            Recent::for_duration(REUSE_FOR),
-            Recent::for_duration(REUSE_FOR),
-        );
+        let status = Recent::for_duration(REUSE_FOR);
+        let prometheus = Recent::for_duration(REUSE_FOR);
+        let open_metrics = Recent::for_duration(REUSE_FOR);
         Self {
             handler,
             broker_addresses,
@@ -83,7 +81,8 @@ impl MonitoringPages {
 
     async fn metrics(&self, format: TextFormat) -> MonitoringBody {
         let status = self.status().await?;
-        let (handler, addresses) = (Arc::clone(&self.handler), (self.broker_addresses)());
+        let handler = Arc::clone(&self.handler);
+        let addresses = (self.broker_addresses)();
         // Each node knows all topics. If all of them showed the topics, dashboards would add them
         // up.
         let shows_topics = self.topic_metric_names == TopicMetricNames::KafkaExporter

@@ -200,7 +200,8 @@ impl RequestHandler {
     /// Answers after the language model has checked the house rules, so that the person learns at
     /// once if the change waits.
     async fn request_change(&self, request: OperatorRequest) -> OperatorResponse {
-        let (mut answer, began) = (self.ask_controller(request.clone()).await, self.clock.now());
+        let mut answer = self.ask_controller(request.clone()).await;
+        let began = self.clock.now();
         while let OperatorResponse::Change(view) = &answer
             && let (Some(change), Some(ChangeWait::Review)) = (view.summary.id, &view.summary.waits)
             && self.clock.now().since(began) < RULE_CHECK_TIMEOUT
@@ -226,7 +227,8 @@ impl RequestHandler {
             Ok(status) => status.fast_failover,
             Err(answer) => return *answer,
         };
-        let (mode, mode_source) = (*self.mode.borrow(), ModeSource::RunningNode);
+        let mode = *self.mode.borrow();
+        let mode_source = ModeSource::RunningNode;
         let known = CheckupSettings {
             mode,
             mode_source,
@@ -272,7 +274,9 @@ impl RequestHandler {
                 .as_ref()
                 .map(|now| now.topology.clone())
         });
-        let (sentence, focus, now) = (sentence.clone(), focus.clone(), self.clock.utc());
+        let sentence = sentence.clone();
+        let focus = focus.clone();
+        let now = self.clock.utc();
         let found = tokio::task::spawn_blocking(move || {
             let names = Names {
                 groups,
@@ -339,7 +343,8 @@ impl RequestHandler {
         let mut answer = self.ask_controller(request.clone()).await;
         if let OperatorResponse::Advice(view) = &mut answer {
             if let Ok(status) = self.status(&request).await {
-                let (now, settings) = (self.clock.now(), self.answer_settings);
+                let now = self.clock.now();
+                let settings = self.answer_settings;
                 self.monitor
                     .with(|monitor| monitor.complete_advice(view, &status, now, settings));
             }
@@ -566,7 +571,8 @@ impl RequestHandler {
 
     /// Passes a request to this node's controller, or to the leader if it needs the leader.
     pub(super) async fn ask_controller(&self, request: OperatorRequest) -> OperatorResponse {
-        let (timeout, (reply, answer)) = (request.body.rule().within, oneshot::channel());
+        let timeout = request.body.rule().within;
+        let (reply, answer) = oneshot::channel();
         if self
             .questions
             .send(PendingRequest { request, reply })

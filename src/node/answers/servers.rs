@@ -23,10 +23,8 @@ pub(crate) fn start_servers(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> (JoinHandle<()>, JoinHandle<()>) {
     let handler = Arc::clone(&pages.handler);
-    let (pages, answers) = (
-        Arc::new(pages),
-        Arc::new(PageAnswers::new(Arc::clone(&handler))),
-    );
+    let pages = Arc::new(pages);
+    let answers = Arc::new(PageAnswers::new(Arc::clone(&handler)));
     let for_commands: Answer = Arc::new(move |request| {
         let handler = Arc::clone(&handler);
         Box::pin(async move { handler.handle(request).await })

@@ -62,7 +62,8 @@ pub(crate) fn watch_groups(
     monitor: SharedMonitor,
     role: watch::Receiver<NodeRole>,
 ) -> io::Result<(GroupReports, mpsc::Receiver<GroupAlerts>)> {
-    let ((reports, reported), (alerts, raised)) = (watch::channel(None), mpsc::channel(1));
+    let (reports, reported) = watch::channel(None);
+    let (alerts, raised) = mpsc::channel(1);
     let ignored = settings.alerts.ignored_groups.clone();
     let reads_all_partitions = settings.metrics.topics == TopicMetricNames::KafkaExporter;
     let watch = GroupWatch {
@@ -107,10 +108,8 @@ impl GroupWatch {
     }
 
     async fn read_regularly(&self) {
-        let (mut reader, mut groups) = (
-            GroupReader::new(Arc::clone(&self.client), &self.connect),
-            GroupMonitor::default(),
-        );
+        let mut reader = GroupReader::new(Arc::clone(&self.client), &self.connect);
+        let mut groups = GroupMonitor::default();
         loop {
             let Some(context) = self.monitor.with(|monitor| monitor.group_context()) else {
                 tokio::time::sleep(METADATA_CHECK_INTERVAL).await;

@@ -98,7 +98,8 @@ impl EventRecorder {
             && self.saved_at.is_none_or(|at| SAVE_INTERVAL <= at.elapsed())
         {
             written = self.files.save_state(wall_ms, &state);
-            (self.unsaved, self.saved_at) = (false, Some(clock::now()));
+            self.unsaved = false;
+            self.saved_at = Some(clock::now());
         }
         match &written {
             Err(error) if !self.failing => {
@@ -121,7 +122,9 @@ pub(crate) async fn list_events(
 ) -> OperatorResponse {
     let since_ms = u64::try_from(filter.since.as_millis()).unwrap_or(u64::MAX);
     let from_ms = now_wall_ms.saturating_sub(since_ms);
-    let (files, mut events, mut left_out) = (files.clone(), VecDeque::new(), 0);
+    let files = files.clone();
+    let mut events = VecDeque::new();
+    let mut left_out = 0;
     let read = tokio::task::spawn_blocking(move || {
         let recorded_since_wall_ms = files.read(from_ms, |event| {
             events.extend(select(event, &filter));

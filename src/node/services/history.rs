@@ -137,7 +137,8 @@ impl History {
     /// Stores the pending records that directly follow the last stored one.
     async fn store_pending(&mut self) {
         let mut batch = Vec::new();
-        let (mut head, mut raft_index) = (self.head, self.stored_raft_index);
+        let mut head = self.head;
+        let mut raft_index = self.stored_raft_index;
         while let Some(next) = self.pending_records.front() {
             if next.head.index <= head.index {
                 // Raft replays its log after a start, so the store may have this record already.
@@ -151,7 +152,8 @@ impl History {
                         .await;
                 }
                 batch.push(new_record(next.head, next.bytes.clone(), &next.record));
-                (head, raft_index) = (next.head, Some(next.raft_index));
+                head = next.head;
+                raft_index = Some(next.raft_index);
             } else {
                 break;
             }
@@ -202,8 +204,9 @@ impl History {
             Ok(opened) => {
                 tracing::error!("{opened}");
                 notify_if_quarantined(&self.rebuilt, &opened);
-                (self.head, self.checkpoint_head, self.stored_raft_index) =
-                    (opened.head, opened.head, None);
+                self.head = opened.head;
+                self.checkpoint_head = opened.head;
+                self.stored_raft_index = None;
             }
             Err(error) => {
                 tracing::error!(%error, "cannot quarantine the damaged audit log; check the disk of node.data_dir")

@@ -63,7 +63,9 @@ pub(crate) async fn sample_trends(
 ) {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let (monitor, now, wall_ms) = (monitor.clone(), clock.now(), clock.wall_ms());
+        let monitor = monitor.clone();
+        let now = clock.now();
+        let wall_ms = clock.wall_ms();
         let sample = tokio::task::spawn_blocking(move || {
             monitor.with(|known| known.sample_brokers(now, wall_ms, log_end_age_max));
             let traffic = monitor

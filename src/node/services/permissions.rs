@@ -27,7 +27,8 @@ pub(crate) struct PermissionProblem {
 
 /// Asks one broker after the other whether it would accept this node's changes, until one answers.
 async fn query(kafka: &KafkaAccess) -> PermissionReply {
-    let (mut last_error, mut login_failed) = ("the settings name none".to_owned(), false);
+    let mut last_error = "the settings name none".to_owned();
+    let mut login_failed = false;
     for endpoint in &kafka.brokers {
         let answer = async {
             let connection = Connection::open(endpoint, &kafka.connect).await?;

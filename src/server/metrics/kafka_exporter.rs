@@ -147,13 +147,11 @@ pub(super) fn write_groups(
             .iter()
             .flat_map(|group| group.partitions.iter().map(move |row| (&group.name, row)));
         let values = rows.filter_map(|(group, row)| {
-            let (labels, value) = (
-                [
-                    ("consumergroup", group.as_str()),
-                    ("topic", row.partition.topic.as_str()),
-                ],
-                value(row)?,
-            );
+            let labels = [
+                ("consumergroup", group.as_str()),
+                ("topic", row.partition.topic.as_str()),
+            ];
+            let value = value(row)?;
             let sum = sums.entry(labels).or_default();
             *sum = sum.saturating_add(value);
             Some(((labels, [("partition", row.partition.number)]), value))

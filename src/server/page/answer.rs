@@ -145,10 +145,8 @@ fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
             start(site, view, attempt),
         ),
     };
-    let (more, actions) = (
-        with_controls(&more, &site.visitor),
-        html! { (actions) (back(attempt, "Back")) },
-    );
+    let more = with_controls(&more, &site.visitor);
+    let actions = html! { (actions) (back(attempt, "Back")) };
     vec![
         parts::verdict(
             Sign::Waiting,

@@ -158,7 +158,8 @@ async fn first_record(
     let Some(from_ms) = moment.and_then(|moment| moment_ms(moment, status.now_wall_ms)) else {
         return Ok(search.first.parse().ok().map(RecordIndex));
     };
-    let (mut low, mut high) = (1, status.audit.index.0.saturating_add(1));
+    let mut low = 1;
+    let mut high = status.audit.index.0.saturating_add(1);
     while low < high {
         let middle = low.midpoint(high);
         match site

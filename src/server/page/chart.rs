@@ -170,7 +170,9 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
 }
 
 fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
-    let (measure, width, top) = (trend.measure, axis.width, top_of(trend));
+    let measure = trend.measure;
+    let width = axis.width;
+    let top = top_of(trend);
     let (line, area) = paths(&trend.points, width, top);
     html! { figure.chart {
         figcaption { span { (text::title(measure)) } " " b { (text::value_text(measure, trend.now())) } }
@@ -235,7 +237,8 @@ fn top_of(trend: &Trend) -> u32 {
 fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, String) {
     let placed: Vec<(usize, Option<u32>)> =
         (0..width).rev().zip(newest_first.iter().copied()).collect();
-    let (mut line, mut area) = (String::new(), String::new());
+    let mut line = String::new();
+    let mut area = String::new();
     for run in placed.split(|(_, point)| point.is_none()) {
         let height = |point: &Option<u32>| {
             HEIGHT - u64::from(point.unwrap_or(0).min(top)) * HEIGHT / u64::from(top)

@@ -174,10 +174,8 @@ impl Talk {
     /// Reads the conversation from a form. A page can only send back what this node has written
     /// into it.
     fn open(body: &str, seal: &Key) -> Option<Self> {
-        let (talk, tag) = (
-            forms::field(body, "talk")?,
-            hex::decode(forms::field(body, "seal")?).ok()?,
-        );
+        let talk = forms::field(body, "talk")?;
+        let tag = hex::decode(forms::field(body, "seal")?).ok()?;
         hmac::verify(seal, talk.as_bytes(), &tag).ok()?;
         serde_json::from_str(&talk).ok()
     }

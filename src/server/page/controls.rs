@@ -19,7 +19,8 @@ enum Control {
 /// Returns a text with a link or a button for each action. If the visitor may not send its request,
 /// it stays a command.
 pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
-    let (mut pieces, mut follows_button) = (Vec::new(), false);
+    let mut pieces = Vec::new();
+    let mut follows_button = false;
     for part in text.unquoted_parts() {
         // A button ends a sentence by itself.
         let marks: &[char] = if std::mem::take(&mut follows_button) {

@@ -84,7 +84,8 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
             return answer::show(site, &answer, &attempt).await;
         }
         let approve = RequestBody::Change(ChangeCommand::Approve { change });
-        (attempt.request, attempt.seen_plan) = (Some(approve.clone()), None);
+        attempt.request = Some(approve.clone());
+        attempt.seen_plan = None;
         answer = site.ask(approve).await;
     }
     match answer {

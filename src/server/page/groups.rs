@@ -27,7 +27,8 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     let (sign, headline, more, [first, second]) = match ask(site, query).await {
         Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
             Some(group) => {
-                let (now, sign) = (view.read_wall_ms, sign(group));
+                let now = view.read_wall_ms;
+                let sign = sign(group);
                 let more = explanation(group, now, &site.visitor);
                 last_hour = chart::last_hour(site, TrendQuery::Group(group.name.clone())).await;
                 (
@@ -132,7 +133,8 @@ fn search() -> Markup {
 }
 
 async fn list(site: &Site, view: &GroupsView) -> Markup {
-    let (now, visitor) = (view.read_wall_ms, &site.visitor);
+    let now = view.read_wall_ms;
+    let visitor = &site.visitor;
     // The trends are those of whole groups, so they would contradict the lag in one topic.
     let names = view.groups.iter().map(|group| group.name.clone()).collect();
     let trends = if view.query.topics.is_empty() {

@@ -229,7 +229,8 @@ fn with_tanist(
     } else {
         Duration::ZERO
     };
-    let (mut kafka, mut last) = (Duration::ZERO, Duration::ZERO);
+    let mut kafka = Duration::ZERO;
+    let mut last = Duration::ZERO;
     for stage in stages {
         let waited = if stage.waited_for == WaitedFor::Kafka {
             &mut kafka

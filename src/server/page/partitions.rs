@@ -276,10 +276,8 @@ fn headline(
             PartitionProblem::Lagging => format!("{has} a replica that lags"),
         }),
     ];
-    let (conditions, partitions) = (
-        join_and(conditions.into_iter().flatten()),
-        count_text(count, "partition"),
-    );
+    let conditions = join_and(conditions.into_iter().flatten());
+    let partitions = count_text(count, "partition");
     if conditions.is_empty() {
         return format!(
             "{} has {partitions}.",
@@ -360,7 +358,8 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
     let columns: BTreeSet<Option<&Rack>> = racks.values().copied().collect();
     let silent = status.silent_brokers();
     let replica = |replica: &ReplicaView, leader: Option<BrokerId>| {
-        let (broker, is_silent) = (replica.broker, silent.contains(&replica.broker));
+        let broker = replica.broker;
+        let is_silent = silent.contains(&replica.broker);
         html! { span.replica {
             @if Some(broker) == leader {
                 b.tile.stopped[is_silent] { (broker) span.visually-hidden { " leads" } }

@@ -71,11 +71,9 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 }
 
 fn change(name: &str, value: &str) -> RequestBody {
-    let (name, value, reason) = (
-        name.to_owned(),
-        Some(value.to_owned()),
-        Some(Reason::to_fill_in()),
-    );
+    let name = name.to_owned();
+    let value = Some(value.to_owned());
+    let reason = Some(Reason::to_fill_in());
     RequestBody::Change(ChangeCommand::propose(ChangeRequest::TanistSetting {
         name,
         value,
@@ -122,10 +120,8 @@ fn house_rules(status: &StatusView, site: &Site) -> Markup {
     let rules: Vec<String> = list
         .and_then(|list| serde_json::from_str(list).ok())
         .unwrap_or_default();
-    let (request, has_model) = (
-        change(HOUSE_RULES, "[]"),
-        site.options.settings.contains_key("llm.url"),
-    );
+    let request = change(HOUSE_RULES, "[]");
+    let has_model = site.options.settings.contains_key("llm.url");
     html! {
         section.part id="rules" {
             (parts::heading("House rules",

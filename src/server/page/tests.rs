@@ -64,7 +64,8 @@ fn topology(topics: i32) -> Topology {
                 number: partition,
             };
             let leader = replicas.first().copied();
-            let (leader_epoch, elr) = (LeaderEpoch(1), BTreeSet::new());
+            let leader_epoch = LeaderEpoch(1);
+            let elr = BTreeSet::new();
             let partition = Partition {
                 leader,
                 leader_epoch,
@@ -351,7 +352,8 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
     };
     for (seen, expected) in [(Risk::Costly, 1), (Risk::Reversible, 0)] {
         let approvals = Arc::new(Mutex::new(0));
-        let (counter, view) = (Arc::clone(&approvals), view.clone());
+        let counter = Arc::clone(&approvals);
+        let view = view.clone();
         let answer = Arc::new(
             move |sent: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
                 let approves = matches!(

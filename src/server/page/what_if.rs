@@ -281,7 +281,8 @@ fn level(broker: &BrokerForecast, most: u32) -> Markup {
                 .unwrap_or(0)
         )
     };
-    let (now, then) = (broker.now.partitions, broker.with_tanist.partitions);
+    let now = broker.now.partitions;
+    let then = broker.with_tanist.partitions;
     html! { li {
         b { (broker_link(broker.broker)) }
         svg.bar.thick aria-hidden="true" {

@@ -80,7 +80,8 @@ async fn send(
             .map(|value| value.to_str().unwrap().to_owned())
             .unwrap_or_default()
     };
-    let (location, cookie) = (header(LOCATION), header(SET_COOKIE));
+    let location = header(LOCATION);
+    let cookie = header(SET_COOKIE);
     let text = to_bytes(response.into_body(), 1_000_000).await.unwrap();
     (
         status,

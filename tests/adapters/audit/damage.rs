@@ -90,10 +90,8 @@ fn flipped_bit_is_harmless_or_store_is_quarantined() {
                 5 => small[usize::try_from(flip_number / 6).expect("small") % small.len()].clone(),
                 _ => dir.path().join("store/db"),
             };
-            let (at, bit) = (
-                rng.below(fs::metadata(&target).expect("a file").len()),
-                rng.below(8),
-            );
+            let at = rng.below(fs::metadata(&target).expect("a file").len());
+            let bit = rng.below(8);
             flip(&target, at, bit);
             let damage = format!(
                 "flip {flip_number}: bit {bit} of byte {at} of {:?}",

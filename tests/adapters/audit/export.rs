@@ -26,7 +26,8 @@ fn export() -> String {
             store.verify().await,
             Ok(ChainCheck::Intact(head_of(RECORDS)))
         );
-        let (mut export, mut bytes) = (store.export(ChainHead::GENESIS), Vec::new());
+        let mut export = store.export(ChainHead::GENESIS);
+        let mut bytes = Vec::new();
         while let Some(block) = export.next().await.expect("a block") {
             bytes.extend_from_slice(&block);
         }
@@ -172,7 +173,8 @@ fn export_can_start_after_any_record() {
             .append(after(ChainHead::GENESIS, RECORDS))
             .await
             .expect("appended");
-        let (mut export, mut bytes) = (store.export(head_of(100)), Vec::new());
+        let mut export = store.export(head_of(100));
+        let mut bytes = Vec::new();
         while let Some(block) = export.next().await.expect("a block") {
             bytes.extend_from_slice(&block);
         }

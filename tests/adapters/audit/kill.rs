@@ -74,7 +74,9 @@ fn start_child(dir: &Path) -> Child {
 #[test]
 fn killed_writer_loses_no_synced_record() {
     let mut rng = TestRng(20_261_122);
-    let (mut quarantined, mut appended, mut unsynced) = (0_u64, 0_u64, 0_u64);
+    let mut quarantined = 0_u64;
+    let mut appended = 0_u64;
+    let mut unsynced = 0_u64;
     let mut dir = tempfile::tempdir().expect("a folder");
     for kill in 0..KILLS {
         if kill % 12 == 0 {

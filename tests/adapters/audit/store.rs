@@ -155,12 +155,14 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             oldest(RecordFilter::Partition(unknown)).await,
             Vec::<u64>::new()
         );
-        let (from, to) = (LogTime(10_000), LogTime(10_400));
+        let from = LogTime(10_000);
+        let to = LogTime(10_400);
         assert_eq!(
             oldest(RecordFilter::LogTime { from, to }).await,
             [100, 101, 102, 103, 104]
         );
-        let (from_ms, to_ms) = (keys(100).wall_ms, keys(104).wall_ms);
+        let from_ms = keys(100).wall_ms;
+        let to_ms = keys(104).wall_ms;
         assert_eq!(
             oldest(RecordFilter::WallTime { from_ms, to_ms }).await,
             [100, 101, 102, 103, 104]
@@ -296,10 +298,8 @@ fn store_in_use_is_refused_until_it_is_closed() {
 #[test]
 fn wrong_history_is_replaced_from_another_node() {
     run(async {
-        let (here, there) = (
-            tempfile::tempdir().expect("a folder"),
-            tempfile::tempdir().expect("a folder"),
-        );
+        let here = tempfile::tempdir().expect("a folder");
+        let there = tempfile::tempdir().expect("a folder");
         let (store, _) = open(here.path(), ChainHead::GENESIS).await.expect("opened");
         store
             .append(after(ChainHead::GENESIS, 10))

@@ -89,10 +89,12 @@ impl Mock {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base_url = format!("http://{}/v1", listener.local_addr().unwrap());
         let seen = Arc::new(Seen::default());
-        let (manner, notes) = (Arc::new(manner), Arc::clone(&seen));
+        let manner = Arc::new(manner);
+        let notes = Arc::clone(&seen);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (manner, notes) = (Arc::clone(&manner), Arc::clone(&notes));
+                let manner = Arc::clone(&manner);
+                let notes = Arc::clone(&notes);
                 tokio::spawn(async move {
                     // The client may go away in the middle: that is what several tests are about.
                     let _ = serve(stream, &*manner, &notes).await;

@@ -17,10 +17,8 @@ use crate::notifier::{Node, crash, receiver, secret_file};
 
 fn webhook(url: &str, folder: &TempDir) -> Receiver {
     let name = url.rsplit(':').next().unwrap();
-    let (url_file, secret_file) = (
-        secret_file(folder, name, url),
-        secret_file(folder, "secret", "secret"),
-    );
+    let url_file = secret_file(folder, name, url);
+    let secret_file = secret_file(folder, "secret", "secret");
     receiver(
         "webhook",
         AlertLevel::Information,
@@ -58,11 +56,10 @@ async fn wait_for_file(file: &Path, what: &str, is_met: impl Fn(&Json) -> bool) 
 
 #[tokio::test]
 async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
-    let (is_up, accepted) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicUsize::new(0)),
-    );
-    let (switch, count) = (Arc::clone(&is_up), Arc::clone(&accepted));
+    let is_up = Arc::new(AtomicBool::new(false));
+    let accepted = Arc::new(AtomicUsize::new(0));
+    let switch = Arc::clone(&is_up);
+    let count = Arc::clone(&accepted);
     let reply = move |_, _: &Received| {
         if !switch.load(Ordering::SeqCst) {
             return Reply::Now(503, "maintenance");
@@ -70,7 +67,8 @@ async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
         count.fetch_add(1, Ordering::SeqCst);
         OK
     };
-    let (server, folder) = (Server::start(reply).await, tempfile::tempdir().unwrap());
+    let server = Server::start(reply).await;
+    let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
     let node = Node::start(1, vec![webhook(&server.url, &folder)], file.clone()).await;
     node.send(&ticket("b2 crashed"));
@@ -120,7 +118,8 @@ async fn rate_limited_receiver_gets_the_message_after_the_pause() {
             OK
         }
     };
-    let (server, folder) = (Server::start(reply).await, tempfile::tempdir().unwrap());
+    let server = Server::start(reply).await;
+    let folder = tempfile::tempdir().unwrap();
     let node = Node::start(
         1,
         vec![webhook(&server.url, &folder)],
@@ -146,7 +145,8 @@ async fn refused_alert_does_not_delay_others() {
             OK
         }
     };
-    let (server, folder) = (Server::start(reply).await, tempfile::tempdir().unwrap());
+    let server = Server::start(reply).await;
+    let folder = tempfile::tempdir().unwrap();
     let node = Node::start(
         1,
         vec![webhook(&server.url, &folder)],
@@ -180,7 +180,8 @@ async fn refused_alert_does_not_delay_others() {
 
 #[tokio::test]
 async fn redirect_is_not_followed() {
-    let (target, folder) = (Server::start(|_, _| OK).await, tempfile::tempdir().unwrap());
+    let target = Server::start(|_, _| OK).await;
+    let folder = tempfile::tempdir().unwrap();
     let location: &'static str = target.url.clone().leak();
     let server = Server::start(move |_, _| Reply::With(307, "location", location)).await;
     let node = Node::start(
@@ -207,7 +208,8 @@ async fn redirect_is_not_followed() {
 
 #[tokio::test]
 async fn unreachable_receiver_does_not_delay_others() {
-    let (server, folder) = (Server::start(|_, _| OK).await, tempfile::tempdir().unwrap());
+    let server = Server::start(|_, _| OK).await;
+    let folder = tempfile::tempdir().unwrap();
     let broken = Receiver {
         name: "broken".to_owned(),
         ..webhook("http://127.0.0.1:1", &folder)
@@ -229,7 +231,8 @@ async fn unreachable_receiver_does_not_delay_others() {
 
 #[tokio::test]
 async fn briefly_missing_alert_is_not_resolved() {
-    let (server, folder) = (Server::start(|_, _| OK).await, tempfile::tempdir().unwrap());
+    let server = Server::start(|_, _| OK).await;
+    let folder = tempfile::tempdir().unwrap();
     let node = Node::start(
         1,
         vec![webhook(&server.url, &folder)],
@@ -272,7 +275,8 @@ async fn next_node_repeats_nothing_and_loses_nothing() {
             OK
         }
     };
-    let (server, folder) = (Server::start(reply).await, tempfile::tempdir().unwrap());
+    let server = Server::start(reply).await;
+    let folder = tempfile::tempdir().unwrap();
     let receivers = vec![webhook(&server.url, &folder)];
     let mut first = Node::start(1, receivers.clone(), folder.path().join("1.json")).await;
     let mut second = Node::start(2, receivers, folder.path().join("2.json")).await;
@@ -308,7 +312,8 @@ async fn message_of_a_node_that_died_is_sent_again() {
             OK
         }
     };
-    let (server, folder) = (Server::start(reply).await, tempfile::tempdir().unwrap());
+    let server = Server::start(reply).await;
+    let folder = tempfile::tempdir().unwrap();
     let receivers = vec![webhook(&server.url, &folder)];
     let mut first = Node::start(1, receivers.clone(), folder.path().join("1.json")).await;
     let file = folder.path().join("2.json");
@@ -330,7 +335,8 @@ async fn message_of_a_node_that_died_is_sent_again() {
 
 #[tokio::test]
 async fn restarted_nodes_remember_what_was_sent() {
-    let (server, folder) = (Server::start(|_, _| OK).await, tempfile::tempdir().unwrap());
+    let server = Server::start(|_, _| OK).await;
+    let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
     let node = Node::start(1, vec![webhook(&server.url, &folder)], file.clone()).await;
     node.send(&ticket("b2 crashed"));

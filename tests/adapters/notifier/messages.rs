@@ -79,7 +79,8 @@ fn folder() -> TempDir {
 
 #[tokio::test]
 async fn pagerduty_gets_one_alert_for_each_level() {
-    let (server, folder) = (Server::start(|_, _| Reply::Now(202, "{}")).await, folder());
+    let server = Server::start(|_, _| Reply::Now(202, "{}")).await;
+    let folder = folder();
     let key_file = secret_file(&folder, "key", "0123456789abcdef0123456789abcdef");
     let kind = ReceiverKind::PagerDuty {
         url: format!("{}/v2/enqueue", server.url),
@@ -96,7 +97,8 @@ async fn pagerduty_gets_one_alert_for_each_level() {
 
 #[tokio::test]
 async fn slack_webhook_gets_a_message_when_the_level_rises() {
-    let (server, folder) = (Server::start(|_, _| OK).await, folder());
+    let server = Server::start(|_, _| OK).await;
+    let folder = folder();
     let url_file = secret_file(
         &folder,
         "url",
@@ -123,7 +125,8 @@ async fn slack_bot_edits_its_message_and_replies() {
             r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#,
         )
     };
-    let (server, folder) = (Server::start(posted).await, folder());
+    let server = Server::start(posted).await;
+    let folder = folder();
     let token_file = secret_file(&folder, "token", "xoxb-1");
     let kind = ReceiverKind::SlackBot {
         api: format!("{}/api", server.url),
@@ -153,7 +156,8 @@ async fn deleted_slack_message_is_posted_again() {
             r#"{"ok":true,"channel":"C024","ts":"1503435956.000247"}"#,
         ),
     };
-    let (server, folder) = (Server::start(reply).await, folder());
+    let server = Server::start(reply).await;
+    let folder = folder();
     let token_file = secret_file(&folder, "token", "xoxb-1");
     let kind = ReceiverKind::SlackBot {
         api: server.url.clone(),
@@ -185,7 +189,8 @@ async fn deleted_slack_message_is_posted_again() {
 
 #[tokio::test]
 async fn teams_gets_an_adaptive_card() {
-    let (server, folder) = (Server::start(|_, _| Reply::Now(202, "")).await, folder());
+    let server = Server::start(|_, _| Reply::Now(202, "")).await;
+    let folder = folder();
     let url_file = secret_file(
         &folder,
         "url",
@@ -203,7 +208,8 @@ async fn teams_gets_an_adaptive_card() {
 
 #[tokio::test]
 async fn webhook_gets_signed_cloud_events() {
-    let (server, folder) = (Server::start(|_, _| OK).await, folder());
+    let server = Server::start(|_, _| OK).await;
+    let folder = folder();
     let secret_file = secret_file(&folder, "secret", "It's a Secret to Everybody");
     let url_file = crate::notifier::secret_file(&folder, "url", &format!("{}/tanist", server.url));
     let kind = ReceiverKind::Webhook {

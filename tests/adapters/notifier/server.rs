@@ -50,9 +50,11 @@ impl Server {
         let listener = TcpListener::bind(address).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let received: Arc<Mutex<Vec<Received>>> = Arc::default();
-        let (seen, reply) = (Arc::clone(&received), Arc::new(reply));
+        let seen = Arc::clone(&received);
+        let reply = Arc::new(reply);
         let app = Router::new().fallback(move |uri: Uri, headers: HeaderMap, bytes: Bytes| {
-            let (seen, reply) = (Arc::clone(&seen), Arc::clone(&reply));
+            let seen = Arc::clone(&seen);
+            let reply = Arc::clone(&reply);
             async move {
                 let body = serde_json::from_slice(&bytes).unwrap();
                 let request = Received {

@@ -13,7 +13,8 @@ const ELECTION_TICKS: usize = 20;
 #[tokio::test]
 async fn replacement_of_lost_node_gets_the_state_and_votes() {
     let homes = Homes::new();
-    let (lost, new) = (NodeId(3), NodeId(4));
+    let lost = NodeId(3);
+    let new = NodeId(4);
     let mut settings: Settings = [1, 2, 3].map(|id| (NodeId(id), free_address())).into();
     let first = RecoveredState::bootstrap(Members::voters(settings.keys().copied()));
     let mut nodes = Vec::new();
@@ -47,7 +48,8 @@ async fn replacement_of_lost_node_gets_the_state_and_votes() {
     })
     .await;
     until("the new node knows the earlier records", async || {
-        let (before, after) = (first.status().await, new_node.status().await);
+        let before = first.status().await;
+        let after = new_node.status().await;
         let equal = (&after.paused, after.audit) == (&before.paused, before.audit);
         (equal && before.paused.is_some()).then_some(())
     })

@@ -337,7 +337,8 @@ impl Cluster {
 
     async fn await_node_ready(&self, id: i32, within: Duration) -> Result<(), LabError> {
         let awaited = format!("node {id} to start");
-        let (process, wait) = (self.process(id)?, Wait::begin(&awaited, within));
+        let process = self.process(id)?;
+        let wait = Wait::begin(&awaited, within);
         while !self.current_log(id)?.contains(STARTED_LINE) {
             if process.exit_status().is_some() {
                 return Err(process.exit_error(&awaited));

@@ -59,7 +59,8 @@ async fn play(args: &DemoArgs) -> Result<(), LabError> {
     let program = find_program(args.program.clone())?;
     let mut testbed = DemoTestbed::start(&program, args).await?;
 
-    let (first, second) = (FIRST_FAILURE.0, SECOND_FAILURE.0);
+    let first = FIRST_FAILURE.0;
+    let second = SECOND_FAILURE.0;
     println!("\n1  Broker {first}, leader of {PARTITIONS} partitions, is killed (kill -9)");
     let incident = testbed.failover(FIRST_FAILURE).await?;
     testbed.show_review(incident).await?;

@@ -108,11 +108,9 @@ impl Volume {
         ] {
             run_tool(program, &[argument])?;
         }
-        let (socket, mount_folder, log) = (
-            work_folder.join("disk.sock"),
-            work_folder.join("window"),
-            work_folder.join("disk.log"),
-        );
+        let socket = work_folder.join("disk.sock");
+        let mount_folder = work_folder.join("window");
+        let log = work_folder.join("disk.log");
         std::fs::create_dir_all(&mount_folder).map_err(LabError::file("make", &mount_folder))?;
         let words = |line: &[&str]| line.iter().map(ToString::to_string).collect::<Vec<_>>();
         let disk = spawner.spawn(

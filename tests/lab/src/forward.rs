@@ -204,7 +204,8 @@ fn begins_reassignment(bytes: &[u8]) -> bool {
 fn is_replica_check(frame: &[u8]) -> Option<bool> {
     let byte = |at: usize| frame.get(at).copied().map(usize::from);
     // After the length come the API key, its version, the correlation ID and the client ID.
-    let (version, client_id_bytes) = (byte(7)?, byte(13)?);
+    let version = byte(7)?;
+    let client_id_bytes = byte(13)?;
     // Then tags and the timeout.
     let flag_at = 14 + client_id_bytes + 5;
     // Then the number of topics, a name, the number of partitions and an index. Lengths are written
@@ -239,7 +240,8 @@ impl FrameParser {
     /// Reads the next bytes of a connection. Returns in how many frames the length field has become
     /// complete.
     fn count_started(&mut self, bytes: &[u8]) -> u64 {
-        let (mut rest, mut begun) = (bytes, 0);
+        let mut rest = bytes;
+        let mut begun = 0;
         while !rest.is_empty() {
             if 0 < self.body_left {
                 let passed = self.body_left.min(rest.len());

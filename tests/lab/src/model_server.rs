@@ -25,10 +25,8 @@ impl ModelServer {
     /// Starts the server and waits until it answers. Returns `None` if it is not installed.
     pub async fn start() -> Result<Option<Self>, LabError> {
         let cache = cache_folder()?;
-        let (server, model) = (
-            cache.join("llama/bin/llama-server"),
-            cache.join("model.gguf"),
-        );
+        let server = cache.join("llama/bin/llama-server");
+        let model = cache.join("model.gguf");
         if !server.exists() || !model.exists() {
             return Ok(None);
         }

@@ -364,7 +364,8 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
         value: Some(value.clone()),
         headers: Default::default(),
     };
-    let (api, mut batch) = (Api::Produce, BytesMut::new());
+    let api = Api::Produce;
+    let mut batch = BytesMut::new();
     RecordBatchEncoder::encode(
         &mut batch,
         [&record],
@@ -393,8 +394,10 @@ fn decode_batches(mut bytes: Bytes) -> Result<Vec<Batch>, Malformed> {
             .map_err(|_error| invalid)?
             .records;
         let (first, last) = records.first().zip(records.last()).ok_or(invalid)?;
-        let (base_offset, next_offset) = (first.offset, last.offset + 1);
-        let (leader_epoch, control) = (first.partition_leader_epoch, first.control);
+        let base_offset = first.offset;
+        let next_offset = last.offset + 1;
+        let leader_epoch = first.partition_leader_epoch;
+        let control = first.control;
         batches.push(Batch {
             base_offset,
             next_offset,

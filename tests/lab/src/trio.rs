@@ -153,7 +153,8 @@ impl Trio {
             let node_folder = folder.join(format!("n{id}"));
             fs::create_dir_all(&node_folder).map_err(LabError::file("make", &node_folder))?;
             let config = node_folder.join("tanist.toml");
-            let (process, http_port) = (Mutex::new(None), ReservedPort::any()?);
+            let process = Mutex::new(None);
+            let http_port = ReservedPort::any()?;
             let node = TrioNode {
                 id: *id,
                 config,
@@ -199,10 +200,8 @@ impl Trio {
 
     pub fn start_node(&self, id: u8) -> Result<(), LabError> {
         let node = self.node(id)?;
-        let (tanist, config) = (
-            self.options.program.display().to_string(),
-            node.config.display().to_string(),
-        );
+        let tanist = self.options.program.display().to_string();
+        let config = node.config.display().to_string();
         let program = [
             "nice",
             "-n",
@@ -491,10 +490,8 @@ fn settings(
         "kafka.bootstrap.servers = \"{}\"",
         list(cluster.bootstrap(listener))
     );
-    let (login, token_url) = (
-        cluster.options().login(NodeId(id.into())),
-        cluster.options().token_url.as_deref(),
-    );
+    let login = cluster.options().login(NodeId(id.into()));
+    let token_url = cluster.options().token_url.as_deref();
     text.push_str(&secrets::tanist_settings(
         cluster.secrets(),
         login,

@@ -32,7 +32,8 @@ impl World {
         }
         let pause = millis(100 + self.random.below(1_200));
         self.at(pause, Event::Fault);
-        let (node, other) = (self.any_node(), self.any_node());
+        let node = self.any_node();
+        let other = self.any_node();
         let span = millis(100 + self.random.below(2_500));
         match self.random.below(6) {
             0 | 1 => {
@@ -71,7 +72,8 @@ impl World {
         self.at(millis(300), Event::Operator);
         let all_up = self.nodes.values().all(|node| node.peer.is_some());
         if self.rejoin == Rejoin::NotNeeded && all_up {
-            let (gone, new) = (self.any_node(), NodeId(4));
+            let gone = self.any_node();
+            let new = NodeId(4);
             self.crash(gone);
             self.rejoin = Rejoin::Wanted { gone, new };
             self.add(new, RecoveredState::awaiting_admission());

@@ -296,7 +296,8 @@ impl World {
             snapshot_each_entries: 15,
             ..PeerOptions::new(id, seed)
         };
-        let (tick, first_tick) = (options.tick, millis(self.random.below(50)));
+        let tick = options.tick;
+        let first_tick = millis(self.random.below(50));
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
@@ -397,7 +398,8 @@ impl World {
         match output {
             Output::Send { to, message } => self.send(id, to, message),
             Output::Persist(persist) => {
-                let (token, incarnation) = (persist.token, node.incarnation);
+                let token = persist.token;
+                let incarnation = node.incarnation;
                 node.disk.write(persist);
                 let delay = disk_delay.max(node.stalled_until.saturating_sub(now));
                 self.at(

@@ -499,7 +499,8 @@ impl ModelRunner {
     }
 
     fn wait(&mut self, until: &Condition, timeout: Duration) -> DurationClass {
-        let (began, end) = (self.now, self.now.plus(timeout));
+        let began = self.now;
+        let end = self.now.plus(timeout);
         if *until == Condition::TimeElapsed {
             self.pass(timeout);
             return DurationClass::from_span(timeout);

@@ -232,7 +232,8 @@ pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
 pub(super) fn snapshot_to_raft(snapshot: &SnapshotData) -> eraftpb::Snapshot {
     let mut converted = eraftpb::Snapshot::default();
     let metadata = converted.mut_metadata();
-    (metadata.index, metadata.term) = (snapshot.index.0, snapshot.term.0);
+    metadata.index = snapshot.index.0;
+    metadata.term = snapshot.term.0;
     metadata.set_conf_state(members_to_raft(&snapshot.members));
     converted.data = snapshot.state.clone();
     converted

@@ -288,7 +288,9 @@ mod tests {
 
     #[test]
     fn new_node_is_a_learner_before_it_replaces_a_voter() {
-        let (n3, n4, n5) = (NodeId(3), NodeId(4), NodeId(5));
+        let n3 = NodeId(3);
+        let n4 = NodeId(4);
+        let n5 = NodeId(5);
         let trio = Members {
             voters: set(&[1, 2, 3]),
             ..Members::default()

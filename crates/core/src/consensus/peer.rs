@@ -362,10 +362,8 @@ impl Peer {
         if let Err(why) = appended {
             return self.outputs.push(Output::Dropped { token, why });
         }
-        let (index, term) = (
-            RaftIndex(self.raw.raft.raft_log.last_index()),
-            Term(self.raw.raft.term),
-        );
+        let index = RaftIndex(self.raw.raft.raft_log.last_index());
+        let term = Term(self.raw.raft.term);
         self.proposals.insert(index, (term, token));
         self.outputs.push(Output::Proposed { token, index, term });
     }

@@ -161,7 +161,8 @@ pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
 impl StepContext<'_> {
     /// Makes a plan in the controller itself. This is only for requests that need no search.
     pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
-        let (state, readings) = (self.state, self.observations.tracker.readings());
+        let state = self.state;
+        let readings = self.observations.tracker.readings();
         let readings = readings_after(&state.queued_plans(), readings.clone());
         let work = state.planned_work(self.log_time, self.topology());
         plan_change(

@@ -60,8 +60,8 @@ pub struct Controller {
 impl Controller {
     /// Starts a controller with the state that was stored on disk.
     pub fn new(options: ControllerOptions, state: State) -> Self {
-        let (listener, colocated_brokers) =
-            (options.listener.clone(), options.colocated_brokers.clone());
+        let listener = options.listener.clone();
+        let colocated_brokers = options.colocated_brokers.clone();
         let tracker = BrokerTracker::new(options.me, &options.policy, listener, colocated_brokers);
         let mut controller = Self {
             policy_digest: options.policy.digest(),
@@ -376,7 +376,8 @@ impl Controller {
             decoded.or_else(|| records?.take_decoded_intent(bytes))
         }) {
             Ok(Some(committed)) => {
-                let (head, record) = (committed.head, committed.record.clone());
+                let head = committed.head;
+                let record = committed.record.clone();
                 self.last_record_seen_at = now.at;
                 if record.body
                     == (Body::AuditLogRebuilt {
@@ -476,7 +477,8 @@ impl Controller {
         sender: RequestSender,
         request: OperatorRequest,
     ) -> Changed {
-        let (role, since_record) = (self.role, now.at.since(self.last_record_seen_at));
+        let role = self.role;
+        let since_record = now.at.since(self.last_record_seen_at);
         let (mut context, leader) = self.parts(now);
         let answer = match &request.body {
             RequestBody::Status => {

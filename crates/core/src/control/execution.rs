@@ -413,7 +413,8 @@ impl PlanExecution {
     }
 
     fn read_back(&mut self, context: &mut StepContext<'_>, since: Timestamp) {
-        let (now, operation) = (context.now.at, context.next_operation());
+        let now = context.now.at;
+        let operation = context.next_operation();
         self.phase = ExecutionPhase::Verifying {
             operation: Some(operation),
             since,
@@ -553,7 +554,9 @@ impl PlanExecution {
     /// shortest election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
-        let (plan, steps, valid_for) = (self.digest, self.step_outcomes.clone(), self.valid_for);
+        let plan = self.digest;
+        let steps = self.step_outcomes.clone();
+        let valid_for = self.valid_for;
         Body::IntentExtended {
             plan,
             steps,

@@ -111,7 +111,8 @@ impl Leader {
         term: Term,
         all_nodes_were_down: bool,
     ) -> Self {
-        let (now, state) = (context.now.at, context.state);
+        let now = context.now.at;
+        let state = context.state;
         let mut leader = Self {
             records: RecordWriter::new(term, now, state.last_record_at),
             incidents: BTreeMap::new(),
@@ -265,7 +266,8 @@ impl Leader {
         else {
             return;
         };
-        let (finding, snapshot) = (decision.finding.as_ref(), &decision.snapshot);
+        let finding = decision.finding.as_ref();
+        let snapshot = &decision.snapshot;
         let subject = PlanContext {
             incident: Some(incident),
             finding,
@@ -356,9 +358,11 @@ impl Leader {
         let (Some(execution), Some(body)) = (&self.execution, body) else {
             return;
         };
-        let (id, incident) = (execution.incident, IncidentRef::Open(execution.incident));
+        let id = execution.incident;
+        let incident = IncidentRef::Open(execution.incident);
         if let Body::Outcome(outcome) = &body {
-            let (plan, status) = (outcome.plan, outcome.status);
+            let plan = outcome.plan;
+            let status = outcome.status;
             if status != OutcomeStatus::Done {
                 context.effects.push(Effect::Warn(format!(
                     "plan {} of {id} ended {status:?}",
@@ -514,7 +518,8 @@ impl Leader {
     /// committed.
     pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
         for waiting in std::mem::take(&mut self.requests) {
-            let (sender, request) = (waiting.sender, &waiting.request);
+            let sender = waiting.sender;
+            let request = &waiting.request;
             if context.state.has_seen_request(&request.by, request.id) {
                 context.answer(sender, answer_repeated(context, request));
                 continue;
@@ -523,7 +528,8 @@ impl Leader {
                 self.requests.push(waiting);
                 continue;
             }
-            let (records, incidents) = (&mut self.records, &self.incidents);
+            let records = &mut self.records;
+            let incidents = &self.incidents;
             let answer = RequestContext {
                 step: context,
                 records,
@@ -620,7 +626,8 @@ impl Leader {
         if !self.alerts.is_check_due(context.now.at) {
             return;
         }
-        let (state, situation) = (context.state, Situation::new(context, snapshot, None));
+        let state = context.state;
+        let situation = Situation::new(context, snapshot, None);
         let active = self.alerts.check(context.now, situation, &state.alerts);
         let incident =
             |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
@@ -661,11 +668,9 @@ impl Leader {
     /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
     /// logs, expired approvals.
     fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
-        let (state, observations, cluster) = (
-            context.state,
-            &context.observations,
-            &snapshot.topology.cluster,
-        );
+        let state = context.state;
+        let observations = &context.observations;
+        let cluster = &snapshot.topology.cluster;
         if state.cluster_id.is_none() && !cluster.0.is_empty() {
             self.records.write(
                 IncidentRef::None,

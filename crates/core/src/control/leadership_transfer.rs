@@ -42,11 +42,9 @@ impl LeadershipTransfer {
         context: &mut StepContext<'_>,
         records: &mut RecordWriter,
     ) -> bool {
-        let (me, now, limits) = (
-            context.options.me,
-            context.now.at,
-            &context.options.policy.limits,
-        );
+        let me = context.options.me;
+        let now = context.now.at;
+        let limits = &context.options.policy.limits;
         let fitness = leader_fitness(context);
         let why = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits));
         let Some((why, to)) = why.zip(transfer_target(me, &fitness, limits)) else {
@@ -78,7 +76,8 @@ impl LeadershipTransfer {
 
 /// Returns how fit each node is to lead, according to its latest report.
 fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> {
-    let (me, now) = (context.options.me, context.now.at);
+    let me = context.options.me;
+    let now = context.now.at;
     let max_age = context.options.policy.limits.report_age_max;
     let fitness = |(node, (at, peer)): (&NodeId, &(Timestamp, PeerReport))| {
         let age = if *node == me {
@@ -89,7 +88,8 @@ fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> 
         let controller_ok_ago = peer
             .controller_ok_ago
             .map(|ago| truncate_to_ms(ago.saturating_add(age)));
-        let (local_health, changes_denied) = (peer.report.local_health, peer.changes_denied);
+        let local_health = peer.report.local_health;
+        let changes_denied = peer.changes_denied;
         let fitness = LeaderFitness {
             local_health,
             controller_ok_ago,

@@ -84,7 +84,9 @@ impl PlanningJob {
     /// Makes the plan. This takes seconds in a large cluster.
     pub fn run(self) -> FinishedJob {
         let readings = readings_after(&self.queued, self.readings);
-        let (past, work, policy) = (&self.past, &self.work, &self.policy);
+        let past = &self.past;
+        let work = &self.work;
+        let policy = &self.policy;
         let planned = match self.subject {
             PlanningSubject::Change(request) => {
                 Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))

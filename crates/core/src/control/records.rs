@@ -253,7 +253,9 @@ impl RecordWriter {
             readable,
             OLDEST_RECORD_VERSION..=RECORD_VERSION,
         );
-        let (mut entries, mut count, mut opened) = (Vec::new(), 0_u64, None);
+        let mut entries = Vec::new();
+        let mut count = 0_u64;
+        let mut opened = None;
         let mut plan_in_flight = !context.state.intents.is_empty();
         for queued in std::mem::take(&mut self.queue) {
             let is_intent = is_intent(&queued.body);
@@ -410,7 +412,8 @@ impl RecordWriter {
 
     /// Stops waiting for the commit of the current batch.
     pub(super) fn forget_batch(&mut self) {
-        (self.batch, self.intent) = (None, None);
+        self.batch = None;
+        self.intent = None;
     }
 
     /// Notes that Raft has refused the current batch. That is an answer, so this leader is not

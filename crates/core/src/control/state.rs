@@ -338,7 +338,8 @@ impl State {
                 let mode = settings
                     .get("mode")
                     .and_then(|mode| mode.trim_matches('"').parse().ok());
-                (self.policy, self.mode) = (Some(record.policy), mode);
+                self.policy = Some(record.policy);
+                self.mode = mode;
             }
             Body::IncidentOpened(finding) => self.open_incident(record, finding),
             Body::FailedAgain(finding) => {
@@ -383,7 +384,8 @@ impl State {
                 reason,
                 request,
             } => {
-                let (since, wall_ms) = (record.at, record.wall_ms);
+                let since = record.at;
+                let wall_ms = record.wall_ms;
                 self.operator_pause = Some(OperatorPause {
                     by: by.clone(),
                     reason: reason.clone(),
@@ -533,7 +535,8 @@ impl State {
                 Some((plan, digest)),
                 Some(incident),
             ) => {
-                let (term, node) = (record.term, record.written_by);
+                let term = record.term;
+                let node = record.written_by;
                 let intent = Intent {
                     incident,
                     plan: plan.clone(),
@@ -563,7 +566,8 @@ impl State {
                 self.update_incident(Some(incident), |incident| incident.inaction = None);
             }
             (DecidedAction::WouldAct, _, incident) => self.update_incident(incident, |incident| {
-                (incident.would_act, incident.inaction) = (decision.plan_digest, None);
+                incident.would_act = decision.plan_digest;
+                incident.inaction = None;
             }),
             (DecidedAction::DoNothing(why), _, incident) => {
                 self.update_incident(incident, |incident| incident.inaction = Some(why.clone()))

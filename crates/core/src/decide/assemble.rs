@@ -153,7 +153,8 @@ fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
         .unwrap_or_default();
     for (broker, (bytes, bytes_in)) in &readings.disk_usage {
         if let Some(load) = loads.get_mut(broker) {
-            (load.bytes, load.bytes_in_per_sec) = (Some(*bytes), *bytes_in);
+            load.bytes = Some(*bytes);
+            load.bytes_in_per_sec = *bytes_in;
         }
     }
     loads

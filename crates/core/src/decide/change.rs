@@ -136,7 +136,8 @@ struct Planner<'a> {
 impl Planner<'_> {
     /// Returns a plan for steps that copy nothing.
     fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
-        let (request, preview) = (self.request.clone(), ChangePreview::default());
+        let request = self.request.clone();
+        let preview = ChangePreview::default();
         ChangePlan {
             request,
             risk,

@@ -166,14 +166,16 @@ fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
     let mut rate = ending
         .iter()
         .fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
-    let (mut free, mut now) = (free, 0);
+    let mut free = free;
+    let mut now = 0;
     for (end, of_one) in ending {
         let needed = free.checked_div(rate)?;
         if needed <= end.saturating_sub(now) {
             return Some(Duration::from_secs(now.saturating_add(needed)));
         }
         free = free.saturating_sub(rate.saturating_mul(end.saturating_sub(now)));
-        (now, rate) = (end, rate.saturating_sub(of_one));
+        now = end;
+        rate = rate.saturating_sub(of_one);
     }
     None
 }

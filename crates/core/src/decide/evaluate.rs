@@ -247,7 +247,8 @@ fn abstention_objection(
             .filter(|vote| vote.ballot == ballot)
             .count()
     };
-    let (unreachable, abstaining) = (count(Ballot::Unreachable), count(Ballot::Abstained));
+    let unreachable = count(Ballot::Unreachable);
+    let abstaining = count(Ballot::Abstained);
     let needed = (finding.votes.len() / 2 + 1).max(2);
     let is_possible =
         0 < abstaining && needed <= unreachable + abstaining && count(Ballot::Reachable) == 0;

@@ -188,7 +188,9 @@ impl SnapshotBuilder {
             mode: Mode::Auto,
             ..Policy::default()
         };
-        let (ends, grows, bytes_in) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let ends = BTreeMap::new();
+        let grows = BTreeMap::new();
+        let bytes_in = BTreeMap::new();
         Self {
             snapshot,
             topology: Topology::default(),
@@ -254,10 +256,8 @@ impl SnapshotBuilder {
             };
             self.grows.iter().flat_map(replica_rates).collect()
         };
-        (
-            self.snapshot.records_in_per_sec,
-            self.snapshot.bytes_in_per_sec,
-        ) = (per_replica(|grows| grows.0), per_replica(|grows| grows.1));
+        self.snapshot.records_in_per_sec = per_replica(|grows| grows.0);
+        self.snapshot.bytes_in_per_sec = per_replica(|grows| grows.1);
         self.snapshot.topology = Arc::new(self.topology);
         (self.snapshot, self.policy)
     }
@@ -396,10 +396,8 @@ impl SnapshotBuilder {
             }
             // The brokers that the controllers do not need.
             ["isolate", after, dispensable] => {
-                let (after, dispensable) = (
-                    Duration::from_millis(ms(after)),
-                    brokers(dispensable).collect(),
-                );
+                let after = Duration::from_millis(ms(after));
+                let dispensable = brokers(dispensable).collect();
                 constraints.isolation = Some(IsolationLimits { after, dispensable });
             }
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
@@ -464,7 +462,9 @@ impl SnapshotBuilder {
             elr: BTreeSet::new(),
             reassigning: false,
         };
-        let (mut min_isr, mut internal, mut rest) = (None, false, rest.iter());
+        let mut min_isr = None;
+        let mut internal = false;
+        let mut rest = rest.iter();
         while let Some(word) = rest.next() {
             match *word {
                 "min" => min_isr = rest.next()?.parse().ok(),

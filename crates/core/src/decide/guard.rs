@@ -305,10 +305,8 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     if !own.is_some_and(|received| received.report.reaches_controller) {
         objections.insert(Objection::ControllerUnreachable);
     }
-    let (age, limit) = (
-        snapshot.topology_age,
-        context.policy.limits.topology_age_max,
-    );
+    let age = snapshot.topology_age;
+    let limit = context.policy.limits.topology_age_max;
     if limit < age {
         objections.insert(Objection::StaleSnapshot { age, limit });
     }
@@ -517,16 +515,15 @@ fn check_precondition(
 ) {
     match expected {
         Precondition::StillUnreachable(broker) => {
-            let (votes, needed) = (context.unreachable_votes(*broker), context.votes_needed());
+            let votes = context.unreachable_votes(*broker);
+            let needed = context.votes_needed();
             if votes < needed {
                 objections.insert(Objection::NoMajority { votes, needed });
             }
         }
         Precondition::StillFailing(broker, kind) => {
-            let (votes, needed) = (
-                context.gray_votes(*broker, |seen| seen.kind == *kind),
-                context.votes_needed(),
-            );
+            let votes = context.gray_votes(*broker, |seen| seen.kind == *kind);
+            let needed = context.votes_needed();
             if votes < needed {
                 objections.insert(Objection::NoMajority { votes, needed });
             }

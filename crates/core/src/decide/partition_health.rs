@@ -73,8 +73,8 @@ impl ReplicationCulprits {
     /// the reason.
     fn of(pairs: &BTreeSet<(BrokerId, BrokerId)>) -> Self {
         let mut culprits = Self::default();
-        let (mut of_leaders, mut of_followers) =
-            (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
+        let mut of_leaders = BTreeMap::<_, usize>::new();
+        let mut of_followers = BTreeMap::<_, usize>::new();
         for (leader, follower) in pairs {
             *of_leaders.entry(leader).or_default() += 1;
             *of_followers.entry(follower).or_default() += 1;

@@ -192,7 +192,8 @@ impl<'a> PlanBuilder<'a> {
     /// writes wait until Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan
     /// lists them in `left_in_isr`, with the reasons.
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
-        let (broker, snapshot) = (self.broker(), self.snapshot);
+        let broker = self.broker();
+        let snapshot = self.snapshot;
         let keeps_leadership = self.keeps_leadership();
         let chosen = if keeps_leadership {
             LeaderChoices::default()

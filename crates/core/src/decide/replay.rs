@@ -60,7 +60,9 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
         _ => None,
     };
     let policies: BTreeMap<Digest, Policy> = entries.iter().filter_map(policy_of).collect();
-    let (mut decisions, mut topics, mut evidence) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let mut decisions = Vec::new();
+    let mut topics = BTreeMap::new();
+    let mut evidence = Vec::new();
     for entry in entries
         .iter()
         .filter(|entry| entry.record.incident == Some(question.incident))
@@ -179,7 +181,8 @@ fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLead
             .flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen)))
             .collect()
     };
-    let (again, mut groups) = (chosen(again), BTreeMap::<_, Vec<PartitionId>>::new());
+    let again = chosen(again);
+    let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for (id, recorded) in chosen(recorded) {
         if let Some(again) = again.get(&id).filter(|again| **again != recorded) {
             groups.entry((recorded, *again)).or_default().push(id);

@@ -130,7 +130,8 @@ fn plan_value(
     let before = with_changed_settings(file, changed);
     let mut policy = before.clone();
     set(&mut policy, name, value.unwrap_or(&value_of(file, name))).map_err(invalid)?;
-    let (old, new) = (value_of(&before, name), value_of(&policy, name));
+    let old = value_of(&before, name);
+    let new = value_of(&policy, name);
     if old == new && (value.is_some() || !changed.contains_key(name)) {
         return Err(ChangeRefusal::NothingToChange);
     }

@@ -88,10 +88,8 @@ impl BrokerTracker {
     }
 
     pub fn note(&mut self, observation: &Observation) -> TrackerUpdate {
-        let (at, affected) = (
-            observation.at,
-            AffectedBrokers::from_fact(&observation.fact),
-        );
+        let at = observation.at;
+        let affected = AffectedBrokers::from_fact(&observation.fact);
         let before = self.current_state(at, affected);
         let mut report_now = false;
         self.readings.note(observation);
@@ -324,10 +322,8 @@ impl BrokerTracker {
 
     pub fn report(&self, now: Timestamp) -> Report {
         let observation = |(broker, connection): (&BrokerId, &BrokerConnection)| {
-            let (lag, traffic) = (
-                self.metadata_lags.lag_of(*broker, now),
-                self.client_traffic(*broker),
-            );
+            let lag = self.metadata_lags.lag_of(*broker, now);
+            let traffic = self.client_traffic(*broker);
             let seen =
                 connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
             let gray_failure = self.gray_failures.of(*broker, now);

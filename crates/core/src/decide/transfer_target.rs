@@ -56,8 +56,8 @@ mod tests {
     use super::*;
 
     fn fitness(local_health: u8, ms: Option<u64>) -> LeaderFitness {
-        let (controller_ok_ago, changes_denied) =
-            (ms.map(Duration::from_millis), ChangesDenied::No);
+        let controller_ok_ago = ms.map(Duration::from_millis);
+        let changes_denied = ChangesDenied::No;
         LeaderFitness {
             local_health,
             controller_ok_ago,

@@ -82,10 +82,8 @@ struct Aftermath {
 
 impl<'a> DryRun<'a> {
     fn new(cluster: &'a ClusterSnapshot) -> Self {
-        let (topology, missing) = (
-            cluster.snapshot.topology.as_ref(),
-            &cluster.snapshot.missing,
-        );
+        let topology = cluster.snapshot.topology.as_ref();
+        let missing = &cluster.snapshot.missing;
         let has_stopped = |row: &PartitionWithTopic<'_>| {
             !cluster
                 .failures

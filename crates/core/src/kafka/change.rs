@@ -84,7 +84,9 @@ impl<N: Network> StepSender<N> {
             .reread_partitions(&topics, &mut preference, lease)
             .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
-        let (mut ready, mut done, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ready = Vec::new();
+        let mut done = Vec::new();
+        let mut skipped = Vec::new();
         for change in changes {
             match replica_state(change, &topology, &ongoing) {
                 ReplicaState::AsPlanned => ready.push(change),
@@ -305,7 +307,9 @@ fn combine_results(
     results: Vec<Result<Reply, ApplyError>>,
     mut refused: BTreeSet<StepRefusal>,
 ) -> Result<StepStatus, ApplyError> {
-    let (mut has_changed, mut refusal, mut error) = (false, None, None);
+    let mut has_changed = false;
+    let mut refusal = None;
+    let mut error = None;
     for result in results {
         match result {
             Ok(Reply::SettingResults(owners)) => {
@@ -408,7 +412,8 @@ mod tests {
             ..Topology::default()
         };
         let ongoing = ongoing.map(|(replicas, removing)| {
-            let (replicas, removing) = (ids(&replicas), ids(&[removing]));
+            let replicas = ids(&replicas);
+            let removing = ids(&[removing]);
             (
                 PARTITION,
                 OngoingReassignment {

@@ -130,7 +130,8 @@ impl<N: Network> Client<N> {
     /// Asks all addresses in the settings at the same time which brokers the cluster has.
     pub async fn find_brokers(&self) -> Result<(), ProbeError> {
         let ask = |index| async move {
-            let (peer, within) = (Peer::Bootstrap(index), self.intervals.request_timeout);
+            let peer = Peer::Bootstrap(index);
+            let within = self.intervals.request_timeout;
             let (connection, _) = self
                 .network
                 .connect(peer, Purpose::Topology, self.intervals.connect_timeout)

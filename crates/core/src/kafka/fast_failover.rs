@@ -64,11 +64,9 @@ impl<N: Network> StepSender<N> {
                 .flat_map(|partition| partition.without(failed))
                 .collect(),
         );
-        let (client, connection, behind) = (
-            Arc::clone(&self.client),
-            Arc::clone(&forwarder.connection),
-            self.request_behind(&partitions),
-        );
+        let client = Arc::clone(&self.client);
+        let connection = Arc::clone(&forwarder.connection);
+        let behind = self.request_behind(&partitions);
         let mut behind = async move {
             client
                 .network

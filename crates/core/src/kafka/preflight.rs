@@ -119,7 +119,8 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
                 MoveStatus::AlreadyDone => result.already_done.push(id),
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
                 MoveStatus::Ready { is_ordered } => {
-                    let (replicas, new_leader) = (moved.new_replicas.clone(), moved.new_leader);
+                    let replicas = moved.new_replicas.clone();
+                    let new_leader = moved.new_leader;
                     result.ready.push(ReadyPartition {
                         id,
                         replicas,
@@ -310,7 +311,8 @@ mod tests {
                 topic: TopicId([1; 16]),
                 number: 0,
             };
-            let (replicas, new_leader) = (ids(replicas), BrokerId(3));
+            let replicas = ids(replicas);
+            let new_leader = BrokerId(3);
             let ready = ReadyPartition {
                 id,
                 replicas,

@@ -73,7 +73,8 @@ mod tests {
     fn requests_stay_below_eight_per_second() {
         let start = Timestamp(1_000_000);
         let mut limiter = RateLimiter::new(start);
-        let (mut sent, mut held) = (0, 0);
+        let mut sent = 0;
+        let mut held = 0;
         // Four pings and ten regular probes per second, for 20 s.
         for tick in 0..400_u32 {
             let now = start.plus(Duration::from_millis(50) * tick);

@@ -613,7 +613,8 @@ impl<N: Network> StepSender<N> {
         read: impl Fn(Reply) -> Option<T> + Send,
         lease: SendLease,
     ) -> Result<(Responder<N::Connection>, T), ApplyError> {
-        let (network, within) = (&self.client.network, self.remaining(lease)?);
+        let network = &self.client.network;
+        let within = self.remaining(lease)?;
         let ask = |broker: BrokerId| async move {
             if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
                 network.sleep(HEDGE_AFTER).await;

@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn probes_continue_although_a_broker_keeps_failing() {
-        let (intervals, start) = (PollIntervals::default(), Timestamp(1_000_000));
+        let intervals = PollIntervals::default();
+        let start = Timestamp(1_000_000);
         let after = |ms| start.plus(Duration::from_millis(ms));
         let mut takeover = TakeoverPause::default();
         assert_eq!(takeover.remaining(start), Duration::ZERO);

@@ -32,7 +32,8 @@ impl Monitor {
         now: Timestamp,
         settings: AnswerSettings,
     ) {
-        (view.impacts, view.now_wall_ms) = (status.impacts.clone(), status.now_wall_ms);
+        view.impacts = status.impacts.clone();
+        view.now_wall_ms = status.now_wall_ms;
         let risks = self
             .risks(status, now, settings)
             .map(|view| view.risks)

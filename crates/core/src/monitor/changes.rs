@@ -180,10 +180,8 @@ mod tests {
 
     #[test]
     fn restart_of_a_broker_counts_as_one_isr_shrink() {
-        let (all, none) = (
-            "p0..p5 led b1 of 1,2,3 isr 1,2,3",
-            "p0..p5 led b1 of 1,2,3 isr 1,2",
-        );
+        let all = "p0..p5 led b1 of 1,2,3 isr 1,2,3";
+        let none = "p0..p5 led b1 of 1,2,3 isr 1,2";
         let half = "p0..p3 led b1 of 1,2,3 isr 1,2\np4..p5 led b1 of 1,2,3 isr 1,2,3";
         assert_eq!(counts(&[all, half, none, half, all]).2, [(3, 1)]);
         assert_eq!(counts(&[all, half, all, half, all]).2, [(3, 2)]);

@@ -63,7 +63,8 @@ impl LateReadings {
     /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps
     /// deleted topics out.
     pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState) {
-        let (now, topics) = (state.read_at, &state.topology.topics);
+        let now = state.read_at;
+        let topics = &state.topology.topics;
         self.deleted.retain(|id, (at, lacking)| {
             if !topics.contains_key(id) {
                 lacking.extend(&state.sources);
@@ -239,7 +240,8 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
         .copied()
         .collect();
     for broker in brokers {
-        let (old, new) = (before.brokers.get(&broker), after.brokers.get(&broker));
+        let old = before.brokers.get(&broker);
+        let new = after.brokers.get(&broker);
         // Kafka 3.9 does not list fenced brokers, so their state is unknown.
         let state = |state| {
             if state == BrokerState::Unknown {
@@ -248,10 +250,8 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
                 state
             }
         };
-        let (from, to) = (
-            old.map(|old| state(old.state)),
-            new.map(|new| state(new.state)),
-        );
+        let from = old.map(|old| state(old.state));
+        let to = new.map(|new| state(new.state));
         if from != to {
             found.push(ClusterChange::Broker { broker, from, to });
         }
@@ -268,7 +268,8 @@ fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
             .for_each(|id| *counts.entry(id.topic).or_default() += 1);
         counts
     };
-    let (old_counts, new_counts) = (counts(before), counts(after));
+    let old_counts = counts(before);
+    let new_counts = counts(after);
     let deleted = before
         .topics
         .iter()
@@ -324,10 +325,8 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
                     .copied()
                     .collect()
             };
-            let (gone, new) = (
-                only_in(&old.replicas, &new.replicas),
-                only_in(&new.replicas, &old.replicas),
-            );
+            let gone = only_in(&old.replicas, &new.replicas);
+            let new = only_in(&new.replicas, &old.replicas);
             gone.into_iter()
                 .for_each(|broker| removed.entry(broker).or_default().push(*id));
             new.into_iter()
@@ -475,7 +474,8 @@ pub fn past_state(
 ) -> PastState {
     let mut leader = now.map(|partition| partition.leader);
     let mut isr = now.map(|partition| partition.isr.clone());
-    let (mut since_wall_ms, mut until_wall_ms) = (None, None);
+    let mut since_wall_ms = None;
+    let mut until_wall_ms = None;
     for ClusterEvent { wall_ms, change } in events.iter().rev() {
         let creates = match change {
             ClusterChange::TopicCreated { .. } => true,
@@ -595,15 +595,17 @@ mod tests {
     /// Each reading has its source and the partitions of t1. Returns the events, each with the
     /// number of its reading.
     fn events_of(readings: &[(i32, &str)], seconds_between: u64) -> Vec<String> {
-        let (mut late, mut last, mut told) = (LateReadings::default(), state(BROKERS), Vec::new());
+        let mut late = LateReadings::default();
+        let mut last = state(BROKERS);
+        let mut told = Vec::new();
         for (number, (source, partitions)) in (0..).zip(readings) {
             let text = if partitions.is_empty() {
                 String::new()
             } else {
                 format!("{partitions} led b1 of 1 isr 1")
             };
-            let (sources, topic_settings) =
-                ([BrokerId(*source)].into(), Arc::clone(&last.topic_settings));
+            let sources = [BrokerId(*source)].into();
+            let topic_settings = Arc::clone(&last.topic_settings);
             let read_at = Timestamp(0).plus(Duration::from_secs(number * seconds_between));
             let mut next = ClusterState {
                 sources,

@@ -220,7 +220,8 @@ impl GroupMonitor {
         if now < self.now || GAP_MAX < now.since(self.now) {
             *self = Self::default();
         }
-        (self.now, self.transactions) = (now, context.transactions());
+        self.now = now;
+        self.transactions = context.transactions();
         let mut slowest: BTreeMap<PartitionId, (Offset, LogRange)> = BTreeMap::new();
         for (name, found) in &reading.groups {
             let known = self.groups.get(name);
@@ -296,7 +297,8 @@ impl GroupMonitor {
         context: &GroupContext,
         cost: ReadingCost,
     ) -> GroupReport {
-        let (now, topology) = (self.now, &context.topology);
+        let now = self.now;
+        let topology = &context.topology;
         self.pings.note(&context.response_times, now);
         let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
         self.groups
@@ -334,8 +336,9 @@ impl GroupMonitor {
             .iter()
             .map(|(id, range)| (*id, range.start))
             .collect();
-        let (denied, silent_brokers, read_wall_ms) =
-            (reading.denied, reading.silent_brokers, reading.wall_ms);
+        let denied = reading.denied;
+        let silent_brokers = reading.silent_brokers;
+        let read_wall_ms = reading.wall_ms;
         let GroupContext {
             shows_all,
             no_offsets_topic,
@@ -405,14 +408,13 @@ impl Group {
             &partitions.iter().map(|id| id.topic).collect(),
             now,
         );
-        (self.coordinator, self.misses) = (found.coordinator, 0);
+        self.coordinator = found.coordinator;
+        self.misses = 0;
     }
 
     fn note_commits(&mut self, found: &DescribedGroup, logs: Logs<'_>, now: Timestamp) {
-        let (was_empty, is_empty) = (
-            self.membership.state == GroupState::Empty,
-            found.state == GroupState::Empty,
-        );
+        let was_empty = self.membership.state == GroupState::Empty;
+        let is_empty = found.state == GroupState::Empty;
         let mut has_read = false;
         self.positions
             .retain(|id, _| found.commits.contains_key(id));
@@ -437,7 +439,8 @@ impl Group {
                 } else {
                     0
                 };
-                (*sum, *at) = (earlier.saturating_add(records), now);
+                *sum = earlier.saturating_add(records);
+                *at = now;
             }
             has_read |= position.commit.offset < commit.offset && !is_set;
             let log = logs.ranges.get(id).copied().zip(logs.histories.get(id));

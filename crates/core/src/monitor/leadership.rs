@@ -11,8 +11,11 @@ impl Monitor {
     /// does not, or if nothing is known.
     pub fn leadership(&self, broker: BrokerId) -> Option<LeadershipView> {
         let topology = self.readings.topology()?;
-        let (mut led, mut all, mut preferred) = (0_u32, 0_u32, 0_u32);
-        let (mut leads_for, mut led_by) = (BTreeMap::new(), BTreeMap::new());
+        let mut led = 0_u32;
+        let mut all = 0_u32;
+        let mut preferred = 0_u32;
+        let mut leads_for = BTreeMap::new();
+        let mut led_by = BTreeMap::new();
         for partition in topology.partitions.values() {
             let (Some(leader), Some(first)) = (partition.leader, partition.replicas.first()) else {
                 continue;

@@ -138,10 +138,8 @@ impl Monitor {
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> RestartNext {
-        let (next, interruption) = (
-            self.next_processes(restart, topology),
-            restart.options.interruption,
-        );
+        let next = self.next_processes(restart, topology);
+        let interruption = restart.options.interruption;
         let interrupts = |objection: &RestartObjection| match objection {
             RestartObjection::NoSpareReplica { .. } => true,
             RestartObjection::ControllerMajority { not_following } => not_following.is_empty(),
@@ -222,7 +220,8 @@ impl Monitor {
                 *process,
             )
         });
-        let (mut next, mut neighbours) = (BTreeSet::new(), BTreeSet::new());
+        let mut next = BTreeSet::new();
+        let mut neighbours = BTreeSet::new();
         for process in left {
             let plain_broker = if is_controller(&process) {
                 None
@@ -279,7 +278,8 @@ mod tests {
             at: AT,
             fact: Fact::Quorum(reading),
         });
-        let (mut restart, mut text) = (Restart::sample(processes), String::new());
+        let mut restart = Restart::sample(processes);
+        let mut text = String::new();
         restart.options.at_once_max = at_once_max;
         loop {
             let status = StatusView {

@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn only_pauses_without_a_restart_speak_for_longer_timeouts() {
-        let (active, fenced) = (BrokerState::Active, BrokerState::Fenced);
+        let active = BrokerState::Active;
+        let fenced = BrokerState::Fenced;
         let left = || ClusterChange::LeftIsr {
             broker: B2,
             partitions: NamedPartitions::new(),

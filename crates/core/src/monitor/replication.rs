@@ -218,7 +218,8 @@ impl Monitor {
             .into_iter()
             .take(FOUND_TOPICS_MAX)
             .collect();
-        (view.metadata_age, view.problem) = (now.since(current.confirmed_at), query.problem);
+        view.metadata_age = now.since(current.confirmed_at);
+        view.problem = query.problem;
         OperatorResponse::Partitions(view)
     }
 
@@ -321,8 +322,9 @@ fn page<'a>(
     lags: &LagReader<'_>,
     last: Option<PartitionId>,
 ) -> PartitionsView {
-    let (mut counts, mut partitions, mut more_after) =
-        (PartitionCounts::default(), Vec::new(), None);
+    let mut counts = PartitionCounts::default();
+    let mut partitions = Vec::new();
+    let mut more_after = None;
     for row in rows {
         if last.is_none() {
             counts.add(&row.problems, row.partition.reassigning);
@@ -599,7 +601,8 @@ mod tests {
 
     #[test]
     fn filters_choose_partitions_by_name_and_by_broker() {
-        let (monitor, any) = (lagging(), PartitionFilter::default);
+        let monitor = lagging();
+        let any = PartitionFilter::default;
         let search = |text: &str| PartitionFilter {
             search: text.parse().ok(),
             ..any()
@@ -734,7 +737,9 @@ mod tests {
             at(100),
             &format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n"),
         );
-        let (mut seen, mut last, mut pages) = (Vec::new(), None, 0);
+        let mut seen = Vec::new();
+        let mut last = None;
+        let mut pages = 0;
         loop {
             let view = partitions(
                 &monitor,

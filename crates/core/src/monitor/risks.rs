@@ -243,7 +243,8 @@ fn uneven_racks(
 }
 
 fn controller_majority(readings: &Readings) -> Option<Risk> {
-    let (voters, silent) = (&readings.voters, readings.silent_controllers());
+    let voters = &readings.voters;
+    let silent = readings.silent_controllers();
     let working = voters.len().minus(silent.len());
     let majority = voters.len() / 2 + 1;
     let is_at_risk = !voters.is_empty() && working <= majority;
@@ -261,7 +262,8 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
         .filter(|(broker, _)| topology.brokers.contains_key(broker))
     {
         for dir in dirs.dirs() {
-            let (broker, path) = (*broker, dir.path.clone());
+            let broker = *broker;
+            let path = dir.path.clone();
             if dir.offline {
                 risks.push(Risk::LogDirOffline { broker, path });
             } else if let Some((total, free_bytes)) =
@@ -289,7 +291,8 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
         return risks;
     }
     for outlook in disk_outlooks(readings, Traffic::PRESENT, |_, own| own) {
-        let (broker, volume) = (outlook.broker, outlook.volume);
+        let broker = outlook.broker;
+        let volume = outlook.volume;
         if let Some(within) = outlook.full_after.filter(|after| *after < FILLS_WITHIN)
             && !is_listed(broker, &risks)
             && !readings.topic_settings.is_empty()

@@ -352,7 +352,8 @@ fn disk_forecast_needs_the_retention() {
         .next()
         .unwrap();
     for minute in 0..=1440 {
-        let (at, bytes) = (START.plus(MINUTE * minute), u64::from(minute) * 60_000_000);
+        let at = START.plus(MINUTE * minute);
+        let bytes = u64::from(minute) * 60_000_000;
         let dirs = vec![log_dir(
             "/data",
             Some((500_000_000_000, 500_000_000_000 - bytes)),

@@ -98,15 +98,13 @@ impl Monitor {
     }
 
     pub(super) fn trends_of(&self, query: &TrendQuery, wall_ms: u64) -> TrendsView {
-        let (
-            Trends {
-                brokers,
-                topics,
-                groups,
-                ..
-            },
-            step,
-        ) = (&self.trends, wall_ms / STEP_MS);
+        let Trends {
+            brokers,
+            topics,
+            groups,
+            ..
+        } = &self.trends;
+        let step = wall_ms / STEP_MS;
         let of_group = |name: &String| {
             groups.trends(Some(&sha256(name.as_bytes())), name, GROUP_MEASURES, step)
         };

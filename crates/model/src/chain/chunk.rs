@@ -187,7 +187,9 @@ impl Assembler {
                 got: chunk.record_digest,
             })?;
             if chunk.number != unfinished.next_number {
-                let (got, wanted, total) = (chunk.number, unfinished.next_number, unfinished.total);
+                let got = chunk.number;
+                let wanted = unfinished.next_number;
+                let total = unfinished.total;
                 return Err(ChunkError::OutOfOrder { got, wanted, total });
             }
             unfinished.bytes.extend_from_slice(&chunk.bytes);

@@ -403,7 +403,8 @@ impl Change {
             .iter()
             .all(|step| matches!(step, ChangeStep::ChangeTanist { .. }))
         {
-            (self.status, self.steps_done) = (ChangeStatus::Done, 1);
+            self.status = ChangeStatus::Done;
+            self.steps_done = 1;
         }
     }
 
@@ -431,7 +432,8 @@ impl Change {
     /// yet.
     pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
         let preview = &self.plan.preview;
-        let (seconds, planned) = (preview.seconds?, preview.throttle_bytes_per_s?);
+        let seconds = preview.seconds?;
+        let planned = preview.throttle_bytes_per_s?;
         let seconds = seconds
             .checked_mul(u64::from(left))?
             .checked_div(u64::from(all))?;

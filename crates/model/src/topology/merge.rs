@@ -246,7 +246,8 @@ mod tests {
 
     #[test]
     fn missing_fields_come_from_the_other_source() {
-        let (mut base, mut other) = (topology(&[]), topology(&[]));
+        let mut base = topology(&[]);
+        let mut other = topology(&[]);
         let registration = |rack: Option<&str>, state| Registration {
             rack: rack.map(|rack| Rack(rack.to_owned())),
             state,

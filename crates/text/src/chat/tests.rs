@@ -32,7 +32,8 @@ fn names() -> Names {
 
 /// Interprets sentences one after the other, as the chat does, and returns the last result.
 fn interpretation(sentences: &[&str]) -> Interpretation {
-    let (names, now) = (names(), jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0));
+    let names = names();
+    let now = jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0);
     let mut found = Interpretation::of(Meaning::NotUnderstood, Focus::default());
     for sentence in sentences {
         found = understand(

@@ -169,7 +169,8 @@ impl Reader<'_> {
 
     /// Returns what begins at a token, and how many tokens it has.
     fn thing(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
-        let (small, next) = (token.to_lowercase(), self.word(at + 1));
+        let small = token.to_lowercase();
+        let next = self.word(at + 1);
         if let Reading::It(kind) = self.reading
             && IT.contains(&small.as_str())
         {
@@ -525,7 +526,8 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
             _ => None,
         })
     };
-    let (day, clock) = (text_of(Kind::Day), text_of(Kind::Clock));
+    let day = text_of(Kind::Day);
+    let clock = text_of(Kind::Clock);
     let mut combined: Vec<Item> = Vec::new();
     let time = |text| {
         Item::Thing(Thing {

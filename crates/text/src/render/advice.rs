@@ -229,7 +229,8 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
                     "Writes with acks=all wait longer for a follower that hangs.",
                 ),
             };
-            let (name, raise_by) = (timeout.name(), duration_text(*raise_by));
+            let name = timeout.name();
+            let raise_by = duration_text(*raise_by);
             vec![
                 (
                     "helps",
@@ -366,7 +367,8 @@ mod tests {
                 preview,
             },
         };
-        let (topic, excluded) = ("orders".to_owned(), ExcludedBrokers::default());
+        let topic = "orders".to_owned();
+        let excluded = ExcludedBrokers::default();
         let refusal = ChangeRefusal::TooFewBrokers {
             topic,
             needed: 3,

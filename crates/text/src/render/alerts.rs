@@ -459,7 +459,8 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
             verb(set, "has", "have")
         ));
     }
-    let (led, set) = (partitions.leader_unreachable, &partitions.under_min_isr);
+    let led = partitions.leader_unreachable;
+    let set = &partitions.under_min_isr;
     let unreachable = (0 < led).then(|| {
         format!(
             "clients cannot reach the leader of {}",

@@ -10,7 +10,8 @@ use tanist_model::time::truncate_to_ms;
 
 /// Returns the measured numbers beside the forecast. Rows without a measurement are left out.
 pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Style) -> String {
-    let (before, after) = (&effect.before, &effect.after);
+    let before = &effect.before;
+    let after = &effect.after;
     let percent = |value: Option<u32>| value.map(|value| format!("{value} %"));
     let of_mean = |value: Option<u32>| value.map(|value| format!("{value} % of the mean"));
     let number = |value: Option<u32>| value.map(|value| value.to_string());
@@ -90,7 +91,8 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
 
 /// Says what is worse than before.
 pub(super) fn worse_text(effect: &ChangeEffect) -> String {
-    let (before, after) = (&effect.before, &effect.after);
+    let before = &effect.before;
+    let after = &effect.after;
     let worse = effect.worse.iter().map(|worsening| match worsening {
         Worsening::RefusingWrites => format!(
             "writes with acks=all are refused by {} (before: {})",

@@ -149,7 +149,8 @@ fn undo_text(plan: &ChangePlan, action: Option<Text>) -> Option<Text> {
 
 /// Returns lines with a label before each. A label that is the same as the one before is left out.
 pub(super) fn labelled(rows: Vec<(&str, Text)>, style: Style) -> Text {
-    let (mut text, mut last) = (Text::default(), "");
+    let mut text = Text::default();
+    let mut last = "";
     for (label, line) in rows {
         let shown = if label == last { "" } else { label };
         last = label;
@@ -328,7 +329,8 @@ fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
         Some(value) => setting_text(&change.name, value),
         None => "the default".to_owned(),
     };
-    let (from, to) = (value(&change.from), value(&change.to));
+    let from = value(&change.from);
+    let to = value(&change.to);
     Some(format!(
         "{} of {name}: {to} instead of {from}. It decides {}.",
         change.name, setting.effect
@@ -337,7 +339,8 @@ fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
 
 /// Returns a value with its unit: "604800000 (7 d)".
 fn setting_text(name: &str, value: &str) -> String {
-    let (shown, number) = (escape(value), value.parse::<u64>().ok());
+    let shown = escape(value);
+    let number = value.parse::<u64>().ok();
     let setting = topic_setting(name).or_else(|| Some(&broker_setting(name)?.setting));
     match (setting.map(|setting| setting.values), number) {
         (Some(ValidValues::Time { .. }), Some(ms)) if 1000 <= ms => {
@@ -394,7 +397,8 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
 }
 
 fn disk_text(disk: &DiskForecast) -> String {
-    let (before, after) = (disk.percent_before, disk.percent_after);
+    let before = disk.percent_before;
+    let after = disk.percent_after;
     format!(
         "{} will have the fullest disk: {after} % used, now {before} %",
         disk.broker

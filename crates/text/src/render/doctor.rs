@@ -188,7 +188,8 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
 
 /// Says what a fast failover is, and whether Tanist uses it on this cluster.
 fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
-    let (setting, release) = (checkup.settings.fast_failover, checkup.release);
+    let setting = checkup.settings.fast_failover;
+    let release = checkup.release;
     let untested = [release]
         .into_iter()
         .filter(|release| !release.is_tested())

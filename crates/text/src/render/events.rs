@@ -280,10 +280,8 @@ fn partitions_text(partitions: &NamedPartitions) -> String {
 
 /// Says who led a partition at a time in the past.
 pub fn past_partition(view: &PastPartitionView) -> String {
-    let (partition, at) = (
-        escape(&view.partition.to_string()),
-        utc_seconds(view.at_wall_ms),
-    );
+    let partition = escape(&view.partition.to_string());
+    let at = utc_seconds(view.at_wall_ms);
     match &view.state {
         PastState::Known {
             leader,
@@ -363,7 +361,8 @@ mod tests {
             to,
             partitions,
         };
-        let (fenced, active) = (Some(BrokerState::Fenced), Some(BrokerState::Active));
+        let fenced = Some(BrokerState::Fenced);
+        let active = Some(BrokerState::Active);
         let setting = |from: &str, to: &str| ClusterChange::TopicSetting {
             topic: "orders".to_owned(),
             name: "retention.ms".to_owned(),

@@ -91,7 +91,8 @@ pub fn duration_text(span: Duration) -> String {
             format!("{whole} {unit} {rest} {smaller}")
         }
     };
-    let (ms, s) = (span.as_millis(), span.as_secs());
+    let ms = span.as_millis();
+    let s = span.as_secs();
     match ms {
         0..1000 => format!("{ms} ms"),
         1000..60_000 if ms % 1000 == 0 => format!("{s} s"),
@@ -395,7 +396,8 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
         .take_while(|letter| *letter == ' ')
         .collect();
     let width = usize::from(style.width.max(20));
-    let (mut text, mut column) = (indent.to_text(), indent.len());
+    let mut text = indent.to_text();
+    let mut column = indent.len();
     for (index, word) in unbroken_parts(&line).iter().enumerate() {
         let length = word.plain().chars().count();
         if 0 < index && width < column + 1 + length {
@@ -414,7 +416,9 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
 /// Returns the words of a line. An action is one word, and so is everything from one backtick to
 /// the next.
 fn unbroken_parts(line: &Text) -> Vec<Text> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), Text::default(), false);
+    let mut words = Vec::new();
+    let mut word = Text::default();
+    let mut is_quoted = false;
     for part in line.parts() {
         let Part::Words(plain) = part else {
             word.push_part(part.clone());

@@ -188,7 +188,8 @@ pub fn left_out(all: usize, shown: usize, noun: &str) -> Option<String> {
 
 /// Says in one sentence whether a group is behind, and since when.
 pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
-    let (name, progress) = (chosen_name(&group.name), group.progress);
+    let name = chosen_name(&group.name);
+    let progress = group.progress;
     if progress.is_behind {
         let since = progress
             .behind_since_wall_ms
@@ -270,10 +271,8 @@ fn jump_text(
     }: &CommitJump,
     now_wall_ms: u64,
 ) -> Text {
-    let (at, records) = (
-        time_text(*at_wall_ms, now_wall_ms),
-        count_text(*records, "record"),
-    );
+    let at = time_text(*at_wall_ms, now_wall_ms);
+    let records = count_text(*records, "record");
     match kind {
         JumpKind::OverDeleted => {
             text!("At {at}, it went on after {records} of {topic} that Kafka had deleted unread.")
@@ -309,7 +308,8 @@ fn missing_evidence_text(
     diagnosis: &Diagnosis,
     missing: MissingEvidence,
 ) -> (String, Option<Text>) {
-    let (partition, topic) = (&diagnosis.partition, &diagnosis.partition.topic);
+    let partition = &diagnosis.partition;
+    let topic = &diagnosis.partition.topic;
     let not_known = |why: &str| {
         let what = if group.progress.is_behind {
             "cause"
@@ -388,10 +388,8 @@ fn cause_text(
         rates,
         ..
     } = diagnosis;
-    let (time, member) = (
-        |wall_ms| time_text(wall_ms, now_wall_ms),
-        member_text(diagnosis),
-    );
+    let time = |wall_ms| time_text(wall_ms, now_wall_ms);
+    let member = member_text(diagnosis);
     let Rates {
         read_per_min,
         written_per_min,
@@ -404,7 +402,8 @@ fn cause_text(
         _ => read_per_min.min(written_per_min),
     };
     let rate_text = |per_min| rate_in_unit_of(lowest_per_min, per_min);
-    let (read, written) = (rate_text(read_per_min), rate_text(written_per_min));
+    let read = rate_text(read_per_min);
+    let written = rate_text(written_per_min);
     let speeds = format!("reads {read} from {partition}, and the producers write {written}");
     let see_status = text!("See `{}`.", actions::status());
     let (text, advice): (String, Text) = match *cause {
@@ -671,7 +670,8 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
         ),
     };
     let detail = |group: &&GroupView| {
-        let (name, topic) = (chosen_name(&group.name), &group.retention.as_ref()?.topic);
+        let name = chosen_name(&group.name);
+        let topic = &group.retention.as_ref()?.topic;
         Some(text!(
             "Raise the retention of {topic} until {name} has caught up. Details: {}",
             actions::group(&group.name)

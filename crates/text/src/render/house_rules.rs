@@ -19,8 +19,9 @@ const TOPICS_MAX: usize = 100;
 /// Returns what people see before they approve a change, and the brokers and topics that it
 /// concerns.
 pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
-    let (mut leaders, mut replicas, mut topics) =
-        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut leaders = BTreeSet::new();
+    let mut replicas = BTreeSet::new();
+    let mut topics = BTreeSet::new();
     for step in &plan.steps {
         let new_partitions = match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {

@@ -150,7 +150,8 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
         }
         (0, 0) => (String::new(), Text::default()),
         (0, count) if leaders.is_empty() => {
-            let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(followers));
+            let does = if count == 1 { "does" } else { "do" };
+            let brokers = join_and(followers);
             (
                 format!(", because {brokers} {does} not copy from other brokers"),
                 text!(" If this lasts, check the disk and the network of {brokers}."),
@@ -194,7 +195,8 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             )
         }
         (count, _) if *trouble == BrokerTrouble::Unresponsive => {
-            let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(down));
+            let does = if count == 1 { "does" } else { "do" };
+            let brokers = join_and(down);
             (
                 format!(", because {brokers} {does} not respond"),
                 text!(" Check the host and the disk of {brokers}."),

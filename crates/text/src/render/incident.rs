@@ -380,7 +380,8 @@ fn plan_facts(
     entries: &[AuditEntry],
     names: &TopicNames,
 ) -> Option<PlanFacts> {
-    let (plan, digest) = (decision.plan.as_ref()?, decision.plan_digest?);
+    let plan = decision.plan.as_ref()?;
+    let digest = decision.plan_digest?;
     let review = entries.iter().find_map(|entry| match &entry.record.body {
         Body::Review(review) => Some(review_lines(review)),
         _ => None,
@@ -669,10 +670,8 @@ pub fn totals(view: &IncidentsView) -> String {
             .filter_map(|incident| wait(incident))
             .fold(Duration::ZERO, Duration::saturating_add)
     };
-    let (with, alone) = (
-        sum(&|one| one.outage(view.now_wall_ms)),
-        sum(&|one| one.outage_without_tanist(view.now_wall_ms)),
-    );
+    let with = sum(&|one| one.outage(view.now_wall_ms));
+    let alone = sum(&|one| one.outage_without_tanist(view.now_wall_ms));
     let times = if failures.len() == 1 {
         "once".to_owned()
     } else {

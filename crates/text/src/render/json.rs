@@ -33,7 +33,8 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
 
 /// Returns what the text of an answer offers to do next, each action once.
 pub fn actions_of(answer: &OperatorResponse) -> Vec<Action> {
-    let (text, mut commands) = (answer_text(answer, Style::plain(u16::MAX)), BTreeSet::new());
+    let text = answer_text(answer, Style::plain(u16::MAX));
+    let mut commands = BTreeSet::new();
     text.actions()
         .filter(|action| commands.insert(&action.command))
         .cloned()

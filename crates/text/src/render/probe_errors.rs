@@ -70,7 +70,8 @@ pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<S
 
 /// Returns one line that says what a node cannot check, why, and how to fix it.
 pub fn probe_error_line(probe: ProbeKind, why: ProbeError) -> String {
-    let (subject, reason) = (probe_subject(probe), probe_error_name(why));
+    let subject = probe_subject(probe);
+    let reason = probe_error_name(why);
     format!(
         "this node cannot check {subject} ({reason}): {}",
         remedy(why, None)

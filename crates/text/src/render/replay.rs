@@ -38,7 +38,8 @@ pub(super) fn replay(view: &ReplayView, style: Style) -> Text {
 }
 
 fn headline(view: &ReplayView) -> Text {
-    let (incident, all) = (view.question.incident, view.decisions.len());
+    let incident = view.question.incident;
+    let all = view.decisions.len();
     let differing = view
         .decisions
         .iter()
@@ -85,10 +86,8 @@ fn silence_text(
         duration_text(tried_timeout),
         duration_text(recorded_timeout)
     );
-    let (silent, apart) = (
-        duration_text(lasted),
-        duration_text(tried_timeout.abs_diff(recorded_timeout)),
-    );
+    let silent = duration_text(lasted);
+    let apart = duration_text(tried_timeout.abs_diff(recorded_timeout));
     match end {
         _ if tried_timeout < recorded_timeout => {
             format!("{with}, Tanist would have decided {apart} sooner.")

@@ -33,7 +33,8 @@ pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<Text> {
 
 /// Says how far a restart is, and what to do next. `resume` is the command that goes on with it.
 pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
-    let (by, resume) = (escape(restart.by.name()), actions::command(resume));
+    let by = escape(restart.by.name());
+    let resume = actions::command(resume);
     let mut lines: Vec<Text> = vec![match &restart.status {
         RestartStatus::Running => {
             text!(

@@ -316,7 +316,8 @@ mod tests {
 
     /// Returns the review of a failover from b1 to b3.
     fn review(answer: ReviewAnswer) -> Review {
-        let (failed, leader) = (BrokerId(1), BrokerId(3));
+        let failed = BrokerId(1);
+        let leader = BrokerId(3);
         let brief = ReviewBrief {
             changes: vec![PlannedChange::ReplaceLeader {
                 from: failed,

@@ -159,7 +159,8 @@ fn problem(risk: &Risk) -> String {
             refuse(topics)
         ),
         Risk::OneRack { rack, topics } => {
-            let (partitions, have) = (partitions(topics), have(topics));
+            let partitions = partitions(topics);
+            let have = have(topics);
             format!(
                 "{partitions} {have} all replicas in rack {}. If it fails, they have no leader.",
                 escape(&rack.0)
@@ -191,7 +192,8 @@ fn problem(risk: &Risk) -> String {
             replicas_min,
             topics,
         } => {
-            let (partitions, have) = (partitions(topics), have(topics));
+            let partitions = partitions(topics);
+            let have = have(topics);
             format!(
                 "{partitions} {have} fewer than {replicas_min} replicas (setting \
                  risks.replicas_min)."
@@ -357,7 +359,8 @@ fn remedy(risk: &Risk) -> Text {
 fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> Text {
     let command = |(name, _): (&String, &u32)| {
         let topic: TopicName = name.parse().ok()?;
-        let (count, internal) = (u16::try_from(count(name)).ok()?, topic.looks_internal());
+        let count = u16::try_from(count(name)).ok()?;
+        let internal = topic.looks_internal();
         Some(actions::change(&ChangeRequest::Replicas {
             topic,
             count,

@@ -400,10 +400,8 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
 
 /// Says when leadership returns to a broker, and why that takes longer than it first seemed.
 pub(super) fn failback_time(failback: &FailbackView) -> String {
-    let (remaining, stable_time) = (
-        duration_text(failback.remaining),
-        duration_text(failback.stable_time),
-    );
+    let remaining = duration_text(failback.remaining);
+    let stable_time = duration_text(failback.stable_time);
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
         Some(FailbackDelay::LostReplicas) => "when its lost replicas are back".to_owned(),

@@ -334,7 +334,8 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
     let Body::Decided(decision) = &mut waited.body else {
         panic!("{waited:?}")
     };
-    (decision.plan, decision.plan_digest) = (None, None);
+    decision.plan = None;
+    decision.plan_digest = None;
     decision.verdict = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
     records.insert(1, waited);
     let report = report(&records);
@@ -393,7 +394,8 @@ fn page_of_a_minute_comes_first_with_its_end() {
         Body::Alert { alert } => Some(alert.key.clone()),
         _ => None,
     });
-    (index.0, end.body) = (index.0 + 1, Body::AlertEnded { key: key.unwrap() });
+    index.0 = index.0 + 1;
+    end.body = Body::AlertEnded { key: key.unwrap() };
     records.push((index, end));
     assert!(
         first(&records).contains(", over since 2026-11-22 03:40:00"),

@@ -296,10 +296,8 @@ fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
     } else {
         "writes"
     };
-    let (alone, with_tanist) = (
-        outage_text(outage.without_tanist),
-        outage_text(outage.acks_all),
-    );
+    let alone = outage_text(outage.without_tanist);
+    let with_tanist = outage_text(outage.acks_all);
     let kafka = match outage.without_tanist.time() {
         Some(_) if view.fault.stops_process() => {
             format!("Kafka replaces the leaders after {alone}")

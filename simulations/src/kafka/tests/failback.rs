@@ -99,7 +99,8 @@ enum Return {
 
 fn return_after(version: Version, seed: u64, row: &str) -> Return {
     let mut words = row.split('|').map(str::trim);
-    let (fault, action) = (words.next().unwrap(), words.next().unwrap());
+    let fault = words.next().unwrap();
+    let action = words.next().unwrap();
     let mut lab = Lab::new(&usual(version, 6), seed);
     lab.inject(fault);
     let since = lab.now;

@@ -169,10 +169,8 @@ fn sums_of_timings_match_measured_totals() {
             6_000,
         ),
     ] {
-        let (least, most) = (
-            Duration::from_micros(least_us),
-            Duration::from_micros(most_us),
-        );
+        let least = Duration::from_micros(least_us);
+        let most = Duration::from_micros(most_us);
         assert!((least..=most).contains(&middle(model)), "{name}: {model:?}");
         assert!(
             least / 2 <= model.0 && model.1 <= most * 3 / 2,
@@ -184,14 +182,16 @@ fn sums_of_timings_match_measured_totals() {
 #[test]
 fn admin_request_times_match_recordings() {
     let recorded = requests_of(FEW);
-    let (least, most) = (recorded[0], recorded[recorded.len() - 1]);
+    let least = recorded[0];
+    let most = recorded[recorded.len() - 1];
     let model = admin_request_time(FEW);
     // The slowest of a few runs is random, so allow 10 % more.
     assert!(
         least <= model.0 && model.1 <= most * 11 / 10,
         "{model:?} is not within {least:?} to {most:?}"
     );
-    let (modelled, median) = (middle(model), recorded[recorded.len() / 2]);
+    let modelled = middle(model);
+    let median = recorded[recorded.len() / 2];
     assert!(
         modelled <= median * 2 && median <= modelled * 2,
         "the model takes {modelled:?}, recorded {median:?}"

@@ -131,7 +131,8 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
         };
         let assignment = ReplicaAssignment::Explicit((0..5).map(|_| replicas()).collect());
         let min_isr = Some(u16::try_from(1 + rng.below(3)).unwrap());
-        let (id, name) = (TopicId([topic; 16]), format!("t{topic}"));
+        let id = TopicId([topic; 16]);
+        let name = format!("t{topic}");
         spec.topics.push(TopicSpec {
             id,
             name,

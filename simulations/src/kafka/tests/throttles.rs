@@ -27,7 +27,9 @@ fn filled(version: Version) -> (Lab, PartitionId) {
     let mut lab = Lab::new(&spec, 5);
     let partition = lab.partitions()[0];
     for number in 0..6 {
-        let (acks, preceding_records, timeout) = (Acks::All, CHUNK - 1, secs(1.0));
+        let acks = Acks::All;
+        let preceding_records = CHUNK - 1;
+        let timeout = secs(1.0);
         let record = RecordId(number);
         let produce = ClusterRequest::Produce {
             partition,
@@ -90,7 +92,8 @@ fn joined(
     timeout_s: f64,
 ) -> (Vec<Duration>, Option<Duration>) {
     let began = lab.now;
-    let (mut grew, mut last) = (Vec::new(), Offset(0));
+    let mut grew = Vec::new();
+    let mut last = Offset(0);
     while lab.now.since(began) < secs(timeout_s) {
         lab.run(Duration::from_millis(50));
         let took = lab.now.since(began);

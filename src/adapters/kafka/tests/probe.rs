@@ -53,7 +53,8 @@ impl Fakes {
         for _ in 0..count {
             let (mode, modes) = watch::channel(Mode::Serve);
             let requests = Arc::new(AtomicU32::new(0));
-            let (endpoints, request_count) = (Arc::clone(&addresses), Arc::clone(&requests));
+            let endpoints = Arc::clone(&addresses);
+            let request_count = Arc::clone(&requests);
             let listening = FakeBroker::start(move |peer| {
                 serve(
                     peer,

@@ -74,11 +74,9 @@ async fn apply_with_role_change(
     let address = Arc::new(OnceLock::<Endpoint>::new());
     let own_address = Arc::clone(&address);
     let broker = FakeBroker::start(move |mut peer| {
-        let (roles, keys, address) = (
-            roles.clone(),
-            keys.clone(),
-            own_address.get().unwrap().clone(),
-        );
+        let roles = roles.clone();
+        let keys = keys.clone();
+        let address = own_address.get().unwrap().clone();
         async move {
             peer.negotiate().await;
             while let Some(request) = peer.request().await {

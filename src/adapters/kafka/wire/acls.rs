@@ -46,10 +46,14 @@ pub(super) fn decode(
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
     let resources = reader.array(5, |r| {
-        let (kind, name, pattern) = (r.i8()?, r.string()?, r.i8()?);
+        let kind = r.i8()?;
+        let name = r.string()?;
+        let pattern = r.i8()?;
         r.array(5, |r| {
-            let (_principal, _host) = (r.string()?, r.string()?);
-            let (_operation, _permission) = (r.i8()?, r.i8()?);
+            let _principal = r.string()?;
+            let _host = r.string()?;
+            let _operation = r.i8()?;
+            let _permission = r.i8()?;
             r.tags()
         })?;
         r.tags()?;

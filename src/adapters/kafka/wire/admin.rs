@@ -251,7 +251,9 @@ pub(super) fn decode_create(
         r.nullable_array(6, |r| {
             let _name = r.string()?;
             let _value = r.nullable_string()?;
-            let (_read_only, _source, _sensitive) = (r.bool()?, r.i8()?, r.bool()?);
+            let _read_only = r.bool()?;
+            let _source = r.i8()?;
+            let _sensitive = r.bool()?;
             r.tags()
         })?;
         r.tags()?;
@@ -306,7 +308,8 @@ pub(super) fn decode_altered(
     let outcomes = reader.array(6, |r| {
         let error = ResponseError::try_from_code(r.i16()?);
         let message = r.nullable_string()?;
-        let (kind, name) = (r.i8()?, r.string()?);
+        let kind = r.i8()?;
+        let name = r.string()?;
         r.tags()?;
         Ok(Altered {
             of: Configured::read(r, kind, name)?,
@@ -350,7 +353,9 @@ fn resource(reader: &mut Reader, settings: &mut Settings) -> Result<(), Malforme
 fn entry(reader: &mut Reader) -> Result<(String, Option<String>, i8), Malformed> {
     let name = reader.string()?;
     let value = reader.nullable_string()?;
-    let (_read_only, source, _sensitive) = (reader.bool()?, reader.i8()?, reader.bool()?);
+    let _read_only = reader.bool()?;
+    let source = reader.i8()?;
+    let _sensitive = reader.bool()?;
     reader.array(4, |r| {
         let _name = r.string()?;
         let _value = r.nullable_string()?;

@@ -170,7 +170,8 @@ impl Connection {
                 return Err(closed_early(peer, &options.security, why));
             }
             Err(_elapsed) => {
-                let (peer, api) = (peer.clone(), Api::SaslAuthenticate);
+                let peer = peer.clone();
+                let api = Api::SaslAuthenticate;
                 return Err(WireError::Unanswered {
                     peer,
                     api,

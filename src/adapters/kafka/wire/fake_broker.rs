@@ -59,7 +59,8 @@ impl Peer {
         self.stream.read_exact(&mut frame).await.ok()?;
         let i16_at = |at: usize| i16::from_be_bytes(frame[at..at + 2].try_into().unwrap());
         let correlation = i32::from_be_bytes(frame[4..8].try_into().unwrap());
-        let (key, version) = (i16_at(0), i16_at(2));
+        let key = i16_at(0);
+        let version = i16_at(2);
         Some(ReceivedRequest {
             key,
             version,

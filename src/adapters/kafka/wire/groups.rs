@@ -115,7 +115,9 @@ pub(super) fn decode_groups(
     let throttle_ms = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let groups = reader.array(4, |r| {
-        let (name, protocol_type, state) = (r.string()?, r.string()?, r.string()?);
+        let name = r.string()?;
+        let protocol_type = r.string()?;
+        let state = r.string()?;
         let group_type = if 5 <= version {
             r.string()?.to_lowercase()
         } else {
@@ -178,8 +180,11 @@ pub(super) fn decode_commits(
         let topics = r.array(3, |r| {
             let topic = topic(r.string()?, r)?;
             let commits = r.array(20, |r| {
-                let (partition, offset) = (r.i32()?, r.i64_or_none()?);
-                let (epoch, _metadata, _error) = (r.i32()?, r.nullable_bytes()?, r.i16()?);
+                let partition = r.i32()?;
+                let offset = r.i64_or_none()?;
+                let epoch = r.i32()?;
+                let _metadata = r.nullable_bytes()?;
+                let _error = r.i16()?;
                 r.tags()?;
                 Ok(offset.map(|offset| {
                     (
@@ -205,12 +210,18 @@ pub(super) fn decode_classic_members(
     _version: i16,
 ) -> Result<Decoded<PerGroup<Members>>, Malformed> {
     per_group(reader, |r| {
-        let (error, name) = (r.i16()?, r.string()?);
-        let (_state, _protocol_type, _assignor) = (r.string()?, r.string()?, r.string()?);
+        let error = r.i16()?;
+        let name = r.string()?;
+        let _state = r.string()?;
+        let _protocol_type = r.string()?;
+        let _assignor = r.string()?;
         let members = r.array(7, |r| {
-            let (id, instance, client, host) =
-                (r.string()?, r.nullable_string()?, r.string()?, r.string()?);
-            let (_subscription, assignment) = (r.nullable_bytes()?, r.nullable_bytes()?);
+            let id = r.string()?;
+            let instance = r.nullable_string()?;
+            let client = r.string()?;
+            let host = r.string()?;
+            let _subscription = r.nullable_bytes()?;
+            let assignment = r.nullable_bytes()?;
             r.tags()?;
             // A client has written these bytes, and they are empty during a rebalance.
             let partitions = assignment
@@ -227,7 +238,8 @@ pub(super) fn decode_classic_members(
 fn classic_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Malformed> {
     let count = |r: &mut Reader| Ok::<_, Malformed>(usize::try_from(r.i32()?).unwrap_or(0));
     let reader = &mut Reader::new(bytes);
-    let (_version, topics) = (reader.i16()?, count(reader)?);
+    let _version = reader.i16()?;
+    let topics = count(reader)?;
     let topics = reader.elements(topics, 6, |r| {
         let length = r.u16()?;
         let topic = topic(
@@ -245,19 +257,24 @@ pub(super) fn decode_members(
     _version: i16,
 ) -> Result<Decoded<PerGroup<Members>>, Malformed> {
     per_group(reader, |r| {
-        let (error, _message, name) = (r.i16()?, r.nullable_string()?, r.string()?);
-        let (_state, _epoch, _assignment_epoch, _assignor) =
-            (r.string()?, r.i32()?, r.i32()?, r.string()?);
+        let error = r.i16()?;
+        let _message = r.nullable_string()?;
+        let name = r.string()?;
+        let _state = r.string()?;
+        let _epoch = r.i32()?;
+        let _assignment_epoch = r.i32()?;
+        let _assignor = r.string()?;
         let members = r.array(16, |r| {
-            let (id, instance, _rack, _epoch) = (
-                r.string()?,
-                r.nullable_string()?,
-                r.nullable_string()?,
-                r.i32()?,
-            );
-            let (client, host) = (r.string()?, r.string()?);
-            let (_topics, _pattern) = (r.array(1, Reader::string)?, r.nullable_string()?);
-            let (partitions, _target) = (assignment(r)?, assignment(r)?);
+            let id = r.string()?;
+            let instance = r.nullable_string()?;
+            let _rack = r.nullable_string()?;
+            let _epoch = r.i32()?;
+            let client = r.string()?;
+            let host = r.string()?;
+            let _topics = r.array(1, Reader::string)?;
+            let _pattern = r.nullable_string()?;
+            let partitions = assignment(r)?;
+            let _target = assignment(r)?;
             r.tags()?;
             Ok((member(id, instance.unwrap_or(client), &host), partitions))
         })?;
@@ -268,7 +285,8 @@ pub(super) fn decode_members(
 
 fn assignment(reader: &mut Reader) -> Result<Vec<TopicPartition>, Malformed> {
     let topics = reader.array(19, |r| {
-        let (_id, topic) = (r.uuid()?, topic(r.string()?, r)?);
+        let _id = r.uuid()?;
+        let topic = topic(r.string()?, r)?;
         let partitions = r.array(4, |r| Ok(TopicPartition::new(&topic, r.i32()?)))?;
         r.tags()?;
         Ok(partitions)

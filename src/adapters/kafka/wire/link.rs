@@ -129,7 +129,8 @@ impl Link {
 
     /// Logs in if the listener requires it. Call this before [`Link::run`].
     pub(super) async fn log_in(&mut self) -> Result<(), LoginEnd> {
-        let (login, started_at) = (self.login.clone(), clock::now());
+        let login = self.login.clone();
+        let started_at = clock::now();
         let renewal_delay = login.run(self).await?;
         self.renew_login_at = renewal_delay.map(|delay| started_at + delay);
         Ok(())

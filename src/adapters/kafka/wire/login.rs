@@ -120,7 +120,8 @@ impl Login {
             return Err(refused_handshake(code, &answer.body, sasl).into());
         }
         let mut session = start_session(sasl, credentials, token)?;
-        let (mut input, mut lifetime) = (None::<Bytes>, None);
+        let mut input = None::<Bytes>;
+        let mut lifetime = None;
         loop {
             let mut message = Vec::new();
             let state = session

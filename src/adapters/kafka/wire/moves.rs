@@ -94,10 +94,8 @@ impl Connection {
         broker: i32,
         within: Duration,
     ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
-        let (api, version) = (
-            Api::AlterPartitionReassignments,
-            self.version(Api::AlterPartitionReassignments)?,
-        );
+        let api = Api::AlterPartitionReassignments;
+        let version = self.version(Api::AlterPartitionReassignments)?;
         if version < FORBIDS_FACTOR_CHANGE_FROM {
             let what = "Kafka would move the partition to this broker alone".to_owned();
             return Err(WireError::Unsendable { api, version, what });

@@ -119,8 +119,11 @@ fn decode_found(
     let Decoded {
         throttle_ms, body, ..
     } = decode_each(reader, |reader, topic| {
-        let (partition, error) = (TopicPartition::new(topic, reader.i32()?), reader.i16()?);
-        let (wall_ms, offset, _leader_epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
+        let partition = TopicPartition::new(topic, reader.i32()?);
+        let error = reader.i16()?;
+        let wall_ms = reader.i64()?;
+        let offset = reader.i64()?;
+        let _leader_epoch = reader.i32()?;
         reader.tags()?;
         let record = u64::try_from(offset)
             .ok()

@@ -285,7 +285,8 @@ impl Security {
 
     /// The same, with other names in the log and in [`Self::problems`].
     pub fn with_reword(options: SecurityOptions, reword: Reword) -> Self {
-        let (check_files_now, fetch_token_now) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let check_files_now = Arc::new(Notify::new());
+        let fetch_token_now = Arc::new(Notify::new());
         let shared = Arc::new(Shared {
             options,
             reword,

@@ -110,7 +110,8 @@ async fn tls_listener(
     let config = config
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
-    let (acceptor, target) = (TlsAcceptor::from(Arc::new(config)), broker.endpoint.port);
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let target = broker.endpoint.port;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
@@ -159,7 +160,8 @@ async fn login_error(peer: &Endpoint, security: &Security) -> (LoginFailure, Str
 
 #[tokio::test]
 async fn valid_certificate_is_accepted_and_its_expiry_reported() {
-    let (authority, broker) = (Authority::new(), plain_broker().await);
+    let authority = Authority::new();
+    let broker = plain_broker().await;
     let certificate = authority.issue(&["localhost"], |params| {
         params.not_after = date_time_ymd(2100, 1, 1)
     });
@@ -181,7 +183,9 @@ async fn valid_certificate_is_accepted_and_its_expiry_reported() {
 
 #[tokio::test]
 async fn refused_certificates_are_explained() {
-    let (authority, other, broker) = (Authority::new(), Authority::new(), plain_broker().await);
+    let authority = Authority::new();
+    let other = Authority::new();
+    let broker = plain_broker().await;
     let cases = [
         (
             other.issue(&["localhost"], |_| {}),
@@ -230,7 +234,8 @@ async fn refused_certificates_are_explained() {
 
 #[tokio::test]
 async fn certificates_that_java_accepts_are_accepted() {
-    let (authority, broker) = (Authority::new(), plain_broker().await);
+    let authority = Authority::new();
+    let broker = plain_broker().await;
     let wrong_host = authority.issue(&["kafka-1"], |_| {});
     let peer = tls_listener(&broker, &wrong_host, None).await;
     let unchecked = TlsOptions {
@@ -274,7 +279,8 @@ async fn certificates_that_java_accepts_are_accepted() {
 
 #[tokio::test]
 async fn missing_client_certificate_is_reported() {
-    let (authority, broker) = (Authority::new(), plain_broker().await);
+    let authority = Authority::new();
+    let broker = plain_broker().await;
     let peer = tls_listener(
         &broker,
         &authority.issue(&["localhost"], |_| {}),

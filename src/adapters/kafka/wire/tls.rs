@@ -150,10 +150,8 @@ pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
 fn certificate_expiry(certificate: &CertificateDer<'_>, name: &str) -> Option<CertificateExpiry> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let validity = parsed.validity();
-    let (begin, end) = (
-        validity.not_before.timestamp(),
-        validity.not_after.timestamp(),
-    );
+    let begin = validity.not_before.timestamp();
+    let end = validity.not_after.timestamp();
     Some(CertificateExpiry {
         certificate: name.to_owned(),
         wall_ms: u64::try_from(end).ok()?.checked_mul(1_000)?,

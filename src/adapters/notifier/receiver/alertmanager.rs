@@ -35,7 +35,8 @@ pub(super) async fn send(
         None => None,
     };
     let url = format!("{}/api/v2/alerts", url.trim_end_matches('/'));
-    let (body, is_secret) = (alerts(message), authorization.is_some());
+    let body = alerts(message);
+    let is_secret = authorization.is_some();
     let request = Request {
         authorization: authorization.as_ref(),
         is_secret,

@@ -23,10 +23,8 @@ pub(super) async fn send(
     secret_file: &Path,
     ca: Option<&Path>,
 ) -> Result<(), DeliveryError> {
-    let (url, secret) = (
-        read_secret(url_file).await?,
-        read_secret(secret_file).await?,
-    );
+    let url = read_secret(url_file).await?;
+    let secret = read_secret(secret_file).await?;
     let body = event(&message);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose_secret().as_bytes());
     let signature = format!("sha256={}", hex::encode(hmac::sign(&key, body.as_bytes())));

@@ -52,7 +52,8 @@ impl Export {
                 hash: last.hash,
             };
         }
-        (self.header, self.done) = (None, !page.more);
+        self.header = None;
+        self.done = !page.more;
         Ok(Some(block))
     }
 

@@ -150,7 +150,8 @@ impl History {
         })?;
         let mut more = records_max < indexes.len();
         indexes.truncate(records_max);
-        let (mut links, mut page_bytes) = (Vec::new(), 0_usize);
+        let mut links = Vec::new();
+        let mut page_bytes = 0_usize;
         for index in indexes {
             if query.limit.bytes() <= page_bytes {
                 more = true;
@@ -245,7 +246,8 @@ struct Scan {
 
 /// Reads and checks the whole store: first the chain, then what follows it, then the indexes.
 fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
-    let (mut head, mut expected_entries) = (ChainHead::GENESIS, IndexChecksum::default());
+    let mut head = ChainHead::GENESIS;
+    let mut expected_entries = IndexChecksum::default();
     while let Some(record) = read(tree, head.next_index())? {
         let (link, prefixes) = match record {
             Ok(record) => record,
@@ -272,10 +274,8 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
         }
     }
     let mut actual_entries = IndexChecksum::default();
-    let (before, after) = (
-        tree.range(..vec![layout::RECORD_TAG]),
-        tree.range(vec![layout::RECORD_TAG + 1]..),
-    );
+    let before = tree.range(..vec![layout::RECORD_TAG]);
+    let after = tree.range(vec![layout::RECORD_TAG + 1]..);
     for pair in before.chain(after) {
         let (key, _) = pair?;
         match layout::entry_index(&key) {
@@ -317,7 +317,8 @@ fn indexes(
     max: usize,
 ) -> sled::Result<Vec<RecordIndex>> {
     let within = query.from.max(RecordIndex(1))..=query.to.min(head.index);
-    let (from, to) = (*within.start(), *within.end());
+    let from = *within.start();
+    let to = *within.end();
     let key_range = |first: &[u8], last: &[u8], from, to| {
         layout::entry_key(first, from)..=layout::entry_key(last, to)
     };

@@ -137,7 +137,9 @@ mod tests {
     use tanist_model::time::LogTime;
 
     fn record(incident: Option<IncidentId>, body: Body) -> Record {
-        let (by, term, policy) = (NodeId(1), Term(2), Digest([3; 32]));
+        let by = NodeId(1);
+        let term = Term(2);
+        let policy = Digest([3; 32]);
         Record {
             version: RECORD_VERSION,
             at: LogTime(4),

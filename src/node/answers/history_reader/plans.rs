@@ -135,11 +135,9 @@ fn with_decision(entry: AuditEntry) -> Option<(AuditEntry, Decision)> {
 }
 
 fn plan_view(entry: &AuditEntry, decision: &Decision, state: PlanState) -> Option<PlanView> {
-    let (plan, digest, incident) = (
-        decision.plan.clone()?,
-        decision.plan_digest?,
-        entry.record.incident?,
-    );
+    let plan = decision.plan.clone()?;
+    let digest = decision.plan_digest?;
+    let incident = entry.record.incident?;
     let topics = decision.snapshot.topology.topics.iter();
     Some(PlanView {
         digest,

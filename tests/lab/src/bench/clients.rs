@@ -177,7 +177,8 @@ async fn measure(
 ) -> Result<Measurement, LabError> {
     let cluster = start_cluster(fault, environment).await?;
     let java = JavaProducer::start(&cluster, TOPIC, PARTITIONS)?;
-    let (brokers, topic) = (cluster.bootstrap(Listener::Clients), TOPIC.to_owned());
+    let brokers = cluster.bootstrap(Listener::Clients);
+    let topic = TOPIC.to_owned();
     let options = LoadOptions {
         brokers,
         topic,
@@ -217,7 +218,8 @@ async fn measure(
 
     let conditions = environment.conditions(trio.is_some());
     load.reset_stats();
-    let (began, began_wall_ms) = (cluster.inject(&fault.injected()?)?, clock::wall_ms());
+    let began = cluster.inject(&fault.injected()?)?;
+    let began_wall_ms = clock::wall_ms();
     let mut waited_at = began;
     let stats = loop {
         time::sleep(OUTAGE_MIN / 2).await;
@@ -241,7 +243,9 @@ async fn measure(
         |stats: ClientStats| (stats.silent_for < OUTAGE_MIN).then_some(millis(stats.gap_max));
     let [librdkafka_ms, java_ms] = stats.map(outage);
     let key = key(arm, fault, environment);
-    let (findings, first_plan_ms, needed_approval) = (Vec::new(), None, false);
+    let findings = Vec::new();
+    let first_plan_ms = None;
+    let needed_approval = false;
     let mut measured = Measurement {
         key,
         conditions,

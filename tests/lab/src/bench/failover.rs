@@ -295,10 +295,8 @@ mod tests {
     #[test]
     fn runs_that_share_a_cluster_are_grouped_and_none_is_lost() {
         let args = Words::parse_from(["bench"]).args;
-        let (plain, order) = (
-            planned_runs(&args),
-            group_by_requirements(planned_runs(&args)),
-        );
+        let plain = planned_runs(&args);
+        let order = group_by_requirements(planned_runs(&args));
         assert_eq!(
             plain.iter().collect::<BTreeSet<_>>(),
             order.iter().collect::<BTreeSet<_>>()

@@ -64,7 +64,8 @@ impl BenchArgs {
         section: impl Fn(&[&F]) -> String,
     ) -> Result<(), LabError> {
         page::write(&self.page, name, &section(&results.all()))?;
-        let (page, file) = (self.page.display(), self.results_file(name));
+        let page = self.page.display();
+        let file = self.results_file(name);
         println!(
             "{page}: updated the table from {} runs in {}",
             results.all().len(),

@@ -84,7 +84,8 @@ mod tests {
     fn percentiles_are_taken_from_sorted_latencies() {
         let ms = Duration::from_millis;
         let latencies: Vec<Duration> = (1..=200).rev().map(ms).collect();
-        let (now, mut gaps) = (tanist::adapters::clock::now(), AckGaps::default());
+        let now = tanist::adapters::clock::now();
+        let mut gaps = AckGaps::default();
         for (partition, ago) in [(0, 7), (1, 10), (1, 1)] {
             gaps.record(partition, now - ms(ago));
         }

@@ -19,10 +19,8 @@ pub(crate) struct JavaProducer {
 
 impl JavaProducer {
     pub(crate) fn start(cluster: &Cluster, topic: &str, partitions: i32) -> Result<Self, LabError> {
-        let (source, log) = (
-            cluster.folder().join("SteadyProducer.java"),
-            cluster.folder().join("java-producer.log"),
-        );
+        let source = cluster.folder().join("SteadyProducer.java");
+        let log = cluster.folder().join("java-producer.log");
         fs::write(&source, include_str!("../kafka/SteadyProducer.java"))
             .map_err(LabError::file("write", &source))?;
         let brokers: Vec<String> = cluster
@@ -52,7 +50,8 @@ impl JavaProducer {
     /// measured.
     pub(crate) fn stats(&self, since_wall_ms: u64) -> Result<ClientStats, LabError> {
         let printed = fs::read_to_string(&self.log).map_err(LabError::file("read", &self.log))?;
-        let (now, now_wall_ms) = (clock::now(), clock::wall_ms());
+        let now = clock::now();
+        let now_wall_ms = clock::wall_ms();
         let parse = |line: &str| -> Option<(i32, u64)> {
             let (partition, wall_ms) = line
                 .strip_prefix("acknowledged ")?
@@ -60,7 +59,8 @@ impl JavaProducer {
                 .split_once(' ')?;
             partition.parse().ok().zip(wall_ms.parse().ok())
         };
-        let (mut gaps, mut records) = (AckGaps::default(), 0);
+        let mut gaps = AckGaps::default();
+        let mut records = 0;
         for (partition, wall_ms) in printed.split_inclusive('\n').filter_map(parse) {
             gaps.record(
                 partition,

@@ -53,7 +53,9 @@ pub async fn final_read(
     acknowledged: &BTreeMap<u64, RecordLocation>,
 ) -> Result<FinalRead, LabError> {
     let view = cluster.topic(topic).await?;
-    let (mut read, mut lost, mut replica_report) = (0, Vec::new(), Vec::new());
+    let mut read = 0;
+    let mut lost = Vec::new();
+    let mut replica_report = Vec::new();
     for partition in &view.partitions {
         let Some(leader) = partition.leader else {
             return Err(LabError::Kafka {
@@ -196,7 +198,8 @@ async fn read_to_end(
             return Err(format!("{error:?}"));
         }
         let end = fetched.high_watermark.ok_or("no high watermark")?;
-        (replica_log.log_start, replica_log.high_watermark) = (fetched.log_start, Some(end));
+        replica_log.log_start = fetched.log_start;
+        replica_log.high_watermark = Some(end);
         let Some(next) = fetched.batches.last().map(|batch| batch.next_offset) else {
             // An empty response before the end would hide lost records.
             return if end <= offset {

@@ -136,8 +136,10 @@ impl SteadyLoad {
         consumer.assign(&assignment).map_err(failed)?;
         let (produced_out, produced) = mpsc::channel();
         let (consumed_out, consumed) = mpsc::channel();
-        let (stop_producer, stop_consumer) = (Arc::clone(&stop), Arc::clone(&stop));
-        let (load, deliveries) = (options.clone(), Arc::clone(&acknowledged));
+        let stop_producer = Arc::clone(&stop);
+        let stop_consumer = Arc::clone(&stop);
+        let load = options.clone();
+        let deliveries = Arc::clone(&acknowledged);
         spawn_thread("lab-producer", move || {
             let sent = produce(&producer, &load, &stop_producer, &deliveries);
             let deliveries = deliveries
@@ -435,7 +437,8 @@ mod tests {
     fn librdkafka_reports_refused_first_batch_as_delivered() {
         let (_mock, options, producer, deliveries) = broker_that_refuses_next_batch();
         for id in 0..10_u64 {
-            let (payload, opaque) = (id.to_string(), Box::new((id, clock::now())));
+            let payload = id.to_string();
+            let opaque = Box::new((id, clock::now()));
             let record = BaseRecord::<(), str, _>::with_opaque_to(TOPIC, opaque)
                 .partition(0)
                 .payload(&payload);

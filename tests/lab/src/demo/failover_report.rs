@@ -192,7 +192,8 @@ pub(super) fn timed(after: Duration, text: &str) -> String {
 
 /// Returns a duration with two decimals below 10 s, and with one above.
 fn seconds(after: Duration) -> String {
-    let (s, ms) = (after.as_secs(), after.subsec_millis());
+    let s = after.as_secs();
+    let ms = after.subsec_millis();
     if s < 10 {
         format!("{s}.{:02} s", ms / 10)
     } else {

@@ -105,7 +105,8 @@ impl DemoTestbed {
         };
         let folder = cluster.folder().join("trio");
         let trio = Trio::start(&cluster, &folder, options).await?;
-        let (loads, topic_ids) = (BTreeMap::new(), BTreeMap::new());
+        let loads = BTreeMap::new();
+        let topic_ids = BTreeMap::new();
         let mut testbed = Self {
             trio,
             loads,
@@ -309,7 +310,8 @@ impl DemoTestbed {
             self.cluster.heal(&Fault::kill(broker))?;
             self.cluster.await_ready(broker).await?;
         }
-        let (loads, cluster) = (std::mem::take(&mut self.loads), &self.cluster);
+        let loads = std::mem::take(&mut self.loads);
+        let cluster = &self.cluster;
         let results = try_join_all(
             loads
                 .into_iter()

@@ -148,13 +148,16 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
     let _incarnation = reader.uuid()?;
     let epoch = BrokerEpoch(reader.i64()?);
     reader.array(7, |r| {
-        let (_name, _host) = (r.string()?, r.string()?);
-        let (_port, _protocol) = (r.u16()?, r.i16()?);
+        let _name = r.string()?;
+        let _host = r.string()?;
+        let _port = r.u16()?;
+        let _protocol = r.i16()?;
         r.tags()
     })?;
     reader.array(6, |r| {
         let _name = r.string()?;
-        let (_min, _max) = (r.i16()?, r.i16()?);
+        let _min = r.i16()?;
+        let _max = r.i16()?;
         r.tags()
     })?;
     let _rack = reader.nullable_string()?;
@@ -172,7 +175,8 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
 fn registration_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
     let broker = BrokerId(reader.i32()?);
     let _epoch = reader.i64()?;
-    let (mut fenced, mut shutting_down) = (None, false);
+    let mut fenced = None;
+    let mut shutting_down = false;
     reader.tagged(|tag, r| {
         match tag {
             0 => {
@@ -217,7 +221,8 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
         }
         Ok(())
     })?;
-    let (isr, elr) = (isr.into_iter().collect(), elr.into_iter().collect());
+    let isr = isr.into_iter().collect();
+    let elr = elr.into_iter().collect();
     let state = PartitionMetadata {
         leader,
         leader_epoch,

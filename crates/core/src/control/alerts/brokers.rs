@@ -653,7 +653,8 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
     } = situation;
     // A broker that is also a controller has an alert of its own, or is in maintenance.
     let is_covered = |controller: &ControllerId| {
-        let (broker, constraints) = (BrokerId(controller.0), &snapshot.constraints);
+        let broker = BrokerId(controller.0);
+        let constraints = &snapshot.constraints;
         constraints.maintenance.contains(&broker) || snapshot.outage(broker).is_some()
     };
     let silent = readings.silent_controllers();

@@ -37,7 +37,8 @@ impl NotificationSender {
     /// Publishes the active alerts if they have changed. The leader sends them. Without a majority,
     /// the reachable node with the lowest ID does.
     pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
-        let (state, own) = (context.state, self.alerts_without_leader(context, role));
+        let state = context.state;
+        let own = self.alerts_without_leader(context, role);
         let alerts = if matches!(role, NodeRole::Leader(_)) {
             Some(&state.alerts)
         } else {

@@ -303,10 +303,8 @@ pub(super) fn spare_copy_problem(
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();
-    let (topics, by_setting) = (
-        topic_counts(topology, &all),
-        topic_counts(topology, &by_setting),
-    );
+    let topics = topic_counts(topology, &all);
+    let by_setting = topic_counts(topology, &by_setting);
     let text = || {
         no_copy_to_spare(
             &all.iter().copied().collect(),

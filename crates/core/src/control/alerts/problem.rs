@@ -88,10 +88,8 @@ impl<'a> Situation<'a> {
         snapshot: &'a Snapshot,
         minority: Option<&'a BTreeSet<NodeId>>,
     ) -> Self {
-        let (reports, readings) = (
-            &step.observations.reports,
-            step.observations.tracker.readings(),
-        );
+        let reports = &step.observations.reports;
+        let readings = step.observations.tracker.readings();
         let group_alerts = &step.observations.group_alerts;
         Self {
             snapshot,

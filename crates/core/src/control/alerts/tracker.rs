@@ -182,7 +182,8 @@ impl AlertTracker {
                 active.insert(alert.key.clone(), alert.clone());
                 continue;
             }
-            let (key, incident) = (alert.key.clone(), alert.incident);
+            let key = alert.key.clone();
+            let incident = alert.incident;
             let over = AlertProblem {
                 key,
                 incident,

@@ -26,7 +26,8 @@ pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, 
     if change.has_begun() {
         return;
     }
-    let (state, readings) = (round.step.state, round.step.observations.tracker.readings());
+    let state = round.step.state;
+    let readings = round.step.observations.tracker.readings();
     let throttles = foreign_throttles(
         &change.plan,
         readings,
@@ -46,11 +47,9 @@ pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, 
 /// Records what the last change has done, once the cluster is calm. If new leaders have made things
 /// worse, Tanist restores the old ones.
 pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
-    let (state, now, policy) = (
-        round.step.state,
-        round.snapshot.taken_at,
-        &round.step.options.policy,
-    );
+    let state = round.step.state;
+    let now = round.snapshot.taken_at;
+    let policy = &round.step.options.policy;
     // An older change cannot be told apart from the last one.
     let last = state
         .changes
@@ -63,7 +62,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else {
         return;
     };
-    let (wait, ended_ago) = (policy.change.measure_after, now.since(ended_at));
+    let wait = policy.change.measure_after;
+    let ended_ago = now.since(ended_at);
     let is_due = change.effect.is_none()
         && wait <= ended_ago
         && ended_ago < wait.saturating_add(MEASURED_WITHIN);
@@ -71,10 +71,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     if !is_due || change.plan.request.demotes_or_promotes() || !is_calm(round) {
         return;
     }
-    let (readings, past) = (
-        round.step.observations.tracker.readings(),
-        state.past_changes(),
-    );
+    let readings = round.step.observations.tracker.readings();
+    let past = state.past_changes();
     let Some(after) = measure(&change.plan, readings, &past) else {
         return;
     };
@@ -149,7 +147,8 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
 /// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment
 /// runs.
 pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
-    let (state, snapshot) = (round.step.state, round.snapshot);
+    let state = round.step.state;
+    let snapshot = round.snapshot;
     let has_replicas = |broker| {
         snapshot
             .loads

@@ -120,7 +120,9 @@ impl LostReplicas {
         round: &DecisionContext<'_, '_>,
         found: &[BrokerId],
     ) -> Option<ChangeRequest> {
-        let (now, state, snapshot) = (round.step.now.at, round.step.state, round.snapshot);
+        let now = round.step.now.at;
+        let state = round.step.state;
+        let snapshot = round.snapshot;
         if now < self.return_check_due_at {
             return None;
         }
@@ -152,11 +154,9 @@ impl LostReplicas {
         round: &DecisionContext<'_, '_>,
         found: &[BrokerId],
     ) -> Option<ChangeRequest> {
-        let (now, state, topology) = (
-            round.step.now.at,
-            round.step.state,
-            &round.snapshot.topology,
-        );
+        let now = round.step.now.at;
+        let state = round.step.state;
+        let topology = &round.snapshot.topology;
         if now < self.topic_check_due_at {
             return None;
         }

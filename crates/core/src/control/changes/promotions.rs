@@ -42,8 +42,11 @@ pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
 }
 
 fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
-    let (state, snapshot, policy) = (round.step.state, round.snapshot, &round.step.options.policy);
-    let (now, constraints) = (snapshot.taken_at, &snapshot.constraints);
+    let state = round.step.state;
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    let now = snapshot.taken_at;
+    let constraints = &snapshot.constraints;
     let is_over = state
         .demotions
         .get(&broker)

@@ -39,7 +39,8 @@ const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
 
 /// Continues the changes that run, and ends those that too few people approved in time.
 pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
-    let (state, snapshot) = (round.step.state, round.snapshot);
+    let state = round.step.state;
+    let snapshot = round.snapshot;
     for (id, change) in &state.changes {
         if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at, .. } if expires_at <= snapshot.taken_at)
         {
@@ -104,7 +105,8 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
 /// Returns the step that removes what is left of a change's throttle, without the settings of
 /// brokers that have failed.
 fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
-    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
     let mut step = change.cleanup()?;
     if let ChangeStep::ChangeSettings { settings } = &mut step {
         let works = |broker| {
@@ -296,7 +298,8 @@ enum NextPart {
 }
 
 fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
-    let (topology, reassigning) = (&round.snapshot.topology, &round.snapshot.reassigning);
+    let topology = &round.snapshot.topology;
+    let reassigning = &round.snapshot.reassigning;
     let cleanup = || {
         if change.needs_cleanup {
             cleanup(change, round)
@@ -391,7 +394,8 @@ struct Copies {
 }
 
 fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
-    let (now, topology) = (round.step.now.at, &round.snapshot.topology);
+    let now = round.step.now.at;
+    let topology = &round.snapshot.topology;
     let memory = round.incidents.entry(id.0).or_default();
     let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
     let (Some(planned), true) = (change.plan.preview.throttle_bytes_per_s, copies_now) else {
@@ -426,7 +430,8 @@ fn send(
     stage: ChangeStage,
     step: ChangeStep,
 ) -> NextRequest {
-    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
     if !change.has_begun() && 0 < change.plan.partition_count() {
         let readings = round.step.observations.tracker.readings();
         if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
@@ -463,7 +468,8 @@ fn send(
         };
         match stage {
             ChangeStage::Step(step) if !objections.iter().all(can_pass) => {
-                let (step, refusal) = (step.saturating_add(1), Some(StepRefusal::InvalidReplicas));
+                let step = step.saturating_add(1);
+                let refusal = Some(StepRefusal::InvalidReplicas);
                 round.records.write_status(
                     id,
                     ChangeStatus::Failed {
@@ -555,7 +561,8 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         },
         round,
     ) {
-        let (digest, change) = (plan_digest(plan), Some(change));
+        let digest = plan_digest(plan);
+        let change = Some(change);
         let subject = PlanContext {
             incident: Some(id.0),
             finding: None,

@@ -91,10 +91,8 @@ fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
     if !change.is_active() {
         return false;
     }
-    let (listed, topology) = (
-        context.observations.tracker.readings().moving_partitions(),
-        context.topology(),
-    );
+    let listed = context.observations.tracker.readings().moving_partitions();
+    let topology = context.topology();
     change.plan.replica_changes().any(|moved| {
         let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
         listed.contains(&moved.partition)

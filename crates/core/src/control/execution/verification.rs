@@ -93,7 +93,8 @@ pub(super) fn missing_effects(
     sent: &[(&Step, &StepStatus)],
     topology: &Topology,
 ) -> MissingEffects {
-    let (mut checked, mut missing) = (BTreeSet::new(), MissingEffects::default());
+    let mut checked = BTreeSet::new();
+    let mut missing = MissingEffects::default();
     for (step, status) in sent.iter().rev() {
         if let Action::Unregister { broker } = &step.action {
             if !serves_nothing(*broker, topology) {
@@ -162,7 +163,8 @@ fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
 /// Returns the partitions of a step with the expected state, and those without it.
 fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, PartitionSet) {
     let expected = step.action.expected_state();
-    let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut unchanged = Vec::new();
     for moved in step.action.moves() {
         for id in moved.partitions.iter() {
             // The partition may have been deleted.
@@ -276,7 +278,9 @@ fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
 
 /// Returns how a plan ended, according to the results of its steps.
 pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
-    let (mut has_done, mut has_failed, mut has_unconfirmed) = (false, false, false);
+    let mut has_done = false;
+    let mut has_failed = false;
+    let mut has_unconfirmed = false;
     for step in steps {
         match &step.status {
             StepStatus::Done { applied, refused } => {

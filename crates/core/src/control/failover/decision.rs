@@ -152,7 +152,8 @@ pub(crate) struct DecisionContext<'a, 'b> {
 impl DecisionContext<'_, '_> {
     /// Opens an incident for a finding, or decides what to do about the open one.
     pub(crate) fn handle_finding(&mut self, evaluation: &EvaluatedFinding) {
-        let (finding, state) = (&evaluation.finding, self.step.state);
+        let finding = &evaluation.finding;
+        let state = self.step.state;
         let proposal = || Proposal::FromFinding(evaluation.clone());
         let Some(outage) = state.outage(finding.broker) else {
             if self.opens_incident(finding) {
@@ -236,7 +237,8 @@ impl DecisionContext<'_, '_> {
             FindingKind::Unknown | FindingKind::ConflictingViews => TRANSIENT_FINDING_GRACE,
             _ => return true,
         };
-        let (now, kind) = (self.step.now.at, finding.kind);
+        let now = self.step.now.at;
+        let kind = finding.kind;
         let since = self
             .transient_findings
             .entry(finding.broker)
@@ -249,7 +251,8 @@ impl DecisionContext<'_, '_> {
 
     /// Decides about a plan and records the result, unless the same decision is already recorded.
     pub(crate) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
-        let (state, snapshot) = (self.step.state, self.snapshot);
+        let state = self.step.state;
+        let snapshot = self.snapshot;
         self.records.withdraw_superseded(
             state,
             incident,
@@ -392,10 +395,8 @@ impl DecisionContext<'_, '_> {
 
     fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
         let Some(id) = incident else { return true };
-        let (now, last) = (
-            self.step.now.at,
-            &mut self.incidents.entry(id).or_default().would_act_at,
-        );
+        let now = self.step.now.at;
+        let last = &mut self.incidents.entry(id).or_default().would_act_at;
         if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
             return false;
         }
@@ -414,7 +415,8 @@ impl DecisionContext<'_, '_> {
                 .for_each(|id| record_waiting(self, id, why.clone()));
         }
 
-        let (state, now) = (self.step.state, self.step.now.at);
+        let state = self.step.state;
+        let now = self.step.now.at;
         let parent = proposal
             .plan()
             .and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
@@ -662,7 +664,8 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
 
 /// Records why a broker or a change has to wait, at first and then now and then.
 pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
-    let (state, now) = (round.step.state, round.step.now.at);
+    let state = round.step.state;
+    let now = round.step.now.at;
     let incident_ref = IncidentRef::Open(id);
     round.records.withdraw_superseded(state, incident_ref, None);
     let memory = round.incidents.entry(id).or_default();

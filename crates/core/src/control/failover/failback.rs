@@ -30,11 +30,9 @@ pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId])
 }
 
 fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, incident: &Incident) {
-    let (broker, snapshot, policy) = (
-        incident.finding.broker,
-        round.snapshot,
-        &round.step.options.policy,
-    );
+    let broker = incident.finding.broker;
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
     let Some(record) = round.step.state.brokers.get(&broker) else {
         return;
     };
@@ -109,7 +107,8 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
 /// A new leader gives each follower the whole `replica.lag.time.max.ms` again, so writes would wait
 /// for longer than with Kafka alone. A trial would also blame the wrong broker.
 fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
-    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
     let mut members = BTreeSet::new();
     for id in plan.partitions_in_undo() {
         for member in snapshot

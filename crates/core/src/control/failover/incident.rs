@@ -157,10 +157,11 @@ impl InactionLog {
         is_recorded: bool,
     ) -> InactionUpdate {
         if !self.reason.same_kind(why) {
-            (self.reason, self.reason_since) = (why.clone(), now);
+            self.reason = why.clone();
+            self.reason_since = now;
         }
-        (self.rounds_unwritten, self.last_round_at) =
-            (self.rounds_unwritten.saturating_add(1), now);
+        self.rounds_unwritten = self.rounds_unwritten.saturating_add(1);
+        self.last_round_at = now;
         let was_written = self
             .written_reasons
             .iter()
@@ -169,7 +170,9 @@ impl InactionLog {
             self.written_reasons
                 .retain(|written| !written.same_kind(why));
             self.written_reasons.push(why.clone());
-            (self.rounds_unwritten, self.written_at, self.changed_at) = (0, now, now);
+            self.rounds_unwritten = 0;
+            self.written_at = now;
+            self.changed_at = now;
             return InactionUpdate::New;
         }
         if now < self.repeat_at() {
@@ -179,7 +182,8 @@ impl InactionLog {
             rounds: self.rounds_unwritten,
             lasted: now.since(self.written_at),
         };
-        (self.rounds_unwritten, self.written_at) = (0, now);
+        self.rounds_unwritten = 0;
+        self.written_at = now;
         update
     }
 

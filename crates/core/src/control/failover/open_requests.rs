@@ -62,7 +62,8 @@ impl OpenRequests {
     /// Cancels the removals that open requests have started, and records the end of those that can
     /// do nothing more.
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
-        let (now, state) = (round.step.now.at, round.step.state);
+        let now = round.step.now.at;
+        let state = round.step.state;
         let is_open = |id: &IncidentId, request: &OpenRequest| {
             state
                 .broker_of(*id)
@@ -148,11 +149,9 @@ impl Watch {
     }
 
     fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
-        let (now, snapshot, policy) = (
-            round.step.now.at,
-            round.snapshot,
-            &round.step.options.policy,
-        );
+        let now = round.step.now.at;
+        let snapshot = round.snapshot;
+        let policy = &round.step.options.policy;
         self.held_by.retain(|broker, since| {
             // A firewall can make a live broker look dead, so that counts only after the same time.
             let holds_none_for_long = reaches_controller(*broker, snapshot, policy)
@@ -181,11 +180,10 @@ impl Watch {
     /// that it started. If the leader recorded the end on such readings, it would stop watching,
     /// and Kafka would delete the replica.
     fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
-        let ((ended_at, why), readings) = (self.ended?, round.step.observations.tracker.readings());
-        let (listed_at, read_at) = (
-            readings.reassigning.as_ref()?.0,
-            readings.topology.as_ref()?.confirmed_at,
-        );
+        let (ended_at, why) = self.ended?;
+        let readings = round.step.observations.tracker.readings();
+        let listed_at = readings.reassigning.as_ref()?.0;
+        let read_at = readings.topology.as_ref()?.confirmed_at;
         (ended_at.plus(VISIBLE_AFTER) <= listed_at.min(read_at)).then_some(why)
     }
 }

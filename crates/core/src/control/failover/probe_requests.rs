@@ -45,7 +45,8 @@ impl ProbeRequests {
 
     /// Lets all nodes ping the brokers about which they disagree.
     fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
-        let (now, options) = (context.now.at, context.options);
+        let now = context.now.at;
+        let options = context.options;
         let brokers = conflicting_brokers(snapshot, &options.policy);
         self.conflict_probed_at.retain(|broker, at| {
             brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL
@@ -73,7 +74,8 @@ impl ProbeRequests {
     /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
     /// brokers than the last one.
     fn request_topology(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
-        let (now, policy) = (context.now.at, &context.options.policy);
+        let now = context.now.at;
+        let policy = &context.options.policy;
         let awaited = awaiting_topology(snapshot, policy);
         let own_report = snapshot
             .reports

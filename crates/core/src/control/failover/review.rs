@@ -100,7 +100,8 @@ pub(crate) fn request_review_once(
 
 /// Returns what the language model is asked about a change.
 pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> ReviewBrief {
-    let (policy, wall_ms) = (&context.options.policy, context.now.wall_ms);
+    let policy = &context.options.policy;
+    let wall_ms = context.now.wall_ms;
     let rule_check = context
         .topology()
         .and_then(|topology| change_rule_check(change, topology, policy, wall_ms));
@@ -164,7 +165,8 @@ pub(crate) fn awaited_outcome(
         return Some(review_outcome(context, incidents, subject));
     };
     request_review_once(context, incidents, subject);
-    let (now, state) = (context.now.at, context.state);
+    let now = context.now.at;
+    let state = context.state;
     let own = request_for(incidents, subject).and_then(|request| request.review.as_ref());
     let reviews = subject
         .change

@@ -311,7 +311,8 @@ fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
 
 impl RequestContext<'_, '_> {
     pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
-        let (by, request) = (self.request.by.clone(), self.request.id);
+        let by = self.request.by.clone();
+        let request = self.request.id;
         let (id, status) = match command {
             ChangeCommand::Propose { request, reason } => {
                 let Some(new) = self.plan(request, 0) else {

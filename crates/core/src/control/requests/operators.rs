@@ -76,7 +76,8 @@ fn refused(why: RequestRefusal) -> Answered {
 impl<'b> RequestContext<'_, 'b> {
     /// Carries out the request.
     pub(crate) fn carry_out(&mut self) -> Answered {
-        let (by, request) = (self.request.by.clone(), self.request.id);
+        let by = self.request.by.clone();
+        let request = self.request.id;
         match &self.request.body {
             RequestBody::Approve { digest } => self.approve(digest),
             RequestBody::Reject { digest, reason } => self.reject(digest, reason.text()),
@@ -181,11 +182,9 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some(unknown) = self.unknown_broker(brokers) {
             return unknown;
         }
-        let (by, reason, lasts) = (
-            self.request.by.clone(),
-            reason.to_owned(),
-            lasts.min(MAINTENANCE_MAX),
-        );
+        let by = self.request.by.clone();
+        let reason = reason.to_owned();
+        let lasts = lasts.min(MAINTENANCE_MAX);
         let new = new_maintenance(
             &by,
             &reason,
@@ -240,7 +239,8 @@ impl<'b> RequestContext<'_, 'b> {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Maintenance(*other)));
         }
         all.retain(|broker, _| !brokers.contains(broker));
-        let (by, request) = (self.request.by.clone(), self.request.id);
+        let by = self.request.by.clone();
+        let request = self.request.id;
         let body = Body::MaintenanceEnded {
             brokers: brokers.clone(),
             by,
@@ -254,7 +254,8 @@ impl<'b> RequestContext<'_, 'b> {
             Ok(found) => found,
             Err(answer) => return Answered::Now(answer),
         };
-        let (by, request) = (self.request.by.clone(), self.request.id);
+        let by = self.request.by.clone();
+        let request = self.request.id;
         let body = Body::Rejected {
             plan,
             by,
@@ -266,7 +267,8 @@ impl<'b> RequestContext<'_, 'b> {
 
     /// Approves a plan. If enough people have approved it, records the intent to run it.
     fn approve(&mut self, prefix: &DigestPrefix) -> Answered {
-        let (policy, by) = (&self.step.options.policy, &self.request.by);
+        let policy = &self.step.options.policy;
+        let by = &self.request.by;
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
@@ -514,7 +516,8 @@ impl<'b> RequestContext<'_, 'b> {
         snapshot: &Snapshot,
         verdict: DecidedAction,
     ) -> Body {
-        let (mut review, mut parent) = (None, None);
+        let mut review = None;
+        let mut parent = None;
         if let Some((plan, digest)) = proposal.plan() {
             let subject = PlanContext {
                 incident: Some(id),

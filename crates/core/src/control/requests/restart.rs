@@ -237,7 +237,8 @@ fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
 }
 
 fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
-    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
     match process {
         KafkaProcess::Broker(broker) => {
             is_reachable(broker, snapshot, policy)
@@ -268,10 +269,8 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     }
     let restarting = restart.in_phase(RestartPhase::is_restarting);
     for (id, incident) in &context.state.incidents {
-        let (broker, is_new) = (
-            incident.finding.broker,
-            restart.last_record_at < context.state.failed_at(incident.finding.broker),
-        );
+        let broker = incident.finding.broker;
+        let is_new = restart.last_record_at < context.state.failed_at(incident.finding.broker);
         if is_new
             && incident.finding.kind.has_stopped()
             && !restarting.contains(&KafkaProcess::Broker(broker))
@@ -285,10 +284,8 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     if let Some(change) = failed_demotion(context.state, restart) {
         return Some(RestartStop::NotDemoted(change));
     }
-    let (waited, timeout) = (
-        context.log_time.since(restart.last_record_at),
-        restart.options.timeout,
-    );
+    let waited = context.log_time.since(restart.last_record_at);
+    let timeout = restart.options.timeout;
     match restart
         .in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false })
         .first()

@@ -28,7 +28,8 @@ use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
 use tanist_model::topology::PartitionSet;
 
 pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
-    let (state, snapshot) = (context.state, context.assemble());
+    let state = context.state;
+    let snapshot = context.assemble();
     let (leader, term) = match role {
         NodeRole::Leader(term) => (Some(context.options.me), term),
         NodeRole::Follower { leader, term } => (Some(leader), term),
@@ -201,7 +202,8 @@ fn incident_view(
     incident: &Incident,
     snapshot: &Snapshot,
 ) -> IncidentView {
-    let (broker, recorded) = (incident.finding.broker, incident.finding.kind);
+    let broker = incident.finding.broker;
+    let recorded = incident.finding.kind;
     let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
     // A broker that is back with another problem gets no failback yet.
     let has_other_problem =

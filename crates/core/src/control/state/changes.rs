@@ -172,8 +172,9 @@ impl State {
                     *approvals_needed,
                     *expires_at,
                 );
-                (change.replaces, change.by_assistant, change.reason) =
-                    (*replaces, *by_assistant, reason.clone());
+                change.replaces = *replaces;
+                change.by_assistant = *by_assistant;
+                change.reason = reason.clone();
                 change.ended_at = change.has_ended().then_some(record.at);
                 if *by_assistant {
                     self.suggested_at
@@ -215,7 +216,8 @@ impl State {
                     {
                         // The pause has removed the throttle, so the change begins again. It skips
                         // what is done.
-                        (change.steps_done, change.failed_attempts) = (0, 0);
+                        change.steps_done = 0;
+                        change.failed_attempts = 0;
                         change.throttle_bytes_per_s = None;
                     }
                     // There is nothing left to remove.
@@ -242,8 +244,8 @@ impl State {
             }
             ChangeRecord::Measured { effect } => {
                 self.update_change(record, |change| {
-                    (change.effect, change.measured_at) =
-                        (Some((**effect).clone()), Some(record.at));
+                    change.effect = Some((**effect).clone());
+                    change.measured_at = Some(record.at);
                 });
             }
         }
@@ -380,14 +382,12 @@ impl State {
                     .steps
                     .iter()
                     .find_map(|step| step.kafka_message.clone());
-                (change.status, change.ended_at) = (
-                    ChangeStatus::Failed {
-                        step: step.saturating_add(1),
-                        refusal,
-                        kafka_message,
-                    },
-                    Some(at),
-                );
+                change.status = ChangeStatus::Failed {
+                    step: step.saturating_add(1),
+                    refusal,
+                    kafka_message,
+                };
+                change.ended_at = Some(at);
             }
             // From now on, `tanist risks` reports the throttle.
             ChangeStage::Cleanup => {
@@ -409,7 +409,8 @@ impl State {
                 .collect();
         let mut drained_partitions = 0;
         let now = self.last_record_at;
-        let (mut carried_out, mut others) = (Vec::new(), Vec::new());
+        let mut carried_out = Vec::new();
+        let mut others = Vec::new();
         for (id, change) in self.changes.iter_mut().rev() {
             if !change.has_ended() || change.is_active() {
                 continue;
@@ -430,7 +431,8 @@ impl State {
             } else {
                 // The broker stays drained, but its replicas can no longer be moved back.
                 let plan = Arc::make_mut(&mut change.plan);
-                (plan.steps, plan.finally) = (Vec::new(), None);
+                plan.steps = Vec::new();
+                plan.finally = None;
             }
         }
         let mut ended_partitions = 0;
@@ -492,7 +494,8 @@ mod tests {
         let steps = vec![ChangeStep::Reassign {
             partitions: (0..partitions).map(moved).collect(),
         }];
-        let (preview, warnings) = (ChangePreview::default(), Vec::new());
+        let preview = ChangePreview::default();
+        let warnings = Vec::new();
         let plan = ChangePlan {
             request,
             risk: Risk::Costly,

@@ -60,11 +60,9 @@ impl State {
         let Some(change) = self.changes.get(&id) else {
             return;
         };
-        let (plan, by, is_done) = (
-            Arc::clone(&change.plan),
-            change.by.clone(),
-            change.status == ChangeStatus::Done,
-        );
+        let plan = Arc::clone(&change.plan);
+        let by = change.by.clone();
+        let is_done = change.status == ChangeStatus::Done;
         match &plan.request {
             ChangeRequest::Demote { brokers, end } => {
                 let lasts = match end {

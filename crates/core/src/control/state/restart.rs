@@ -34,12 +34,15 @@ impl State {
         let Some(restart) = &mut self.restart else {
             return;
         };
-        (restart.last_record, restart.last_record_at) = (self.head.index, record.at);
+        restart.last_record = self.head.index;
+        restart.last_record_at = record.at;
         restart.last_record_wall_ms = record.wall_ms;
         match event {
             RestartEvent::Began { .. } => {}
             RestartEvent::Resumed { call, options } => {
-                (restart.by, restart.call, restart.options) = (by.clone(), *call, *options);
+                restart.by = by.clone();
+                restart.call = *call;
+                restart.options = *options;
                 restart.status = RestartStatus::Running;
                 forget_choice(restart);
                 // The new call never learns how the commands of the old one end. Only the processes

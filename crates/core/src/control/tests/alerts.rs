@@ -136,7 +136,8 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
          n2 metadata b3 lagging 99 records 99\nn3 metadata b3 lagging 99 records 99\n",
     );
     for partition in world.topology.partitions.values_mut() {
-        (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
+        partition.leader = Some(BrokerId(2));
+        partition.isr = [BrokerId(2)].into();
     }
     world.commit_for_seconds(15);
     assert_eq!(
@@ -151,7 +152,8 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
     world.peers_say(GONE);
     world.live(Duration::from_secs(20));
     for partition in world.topology.partitions.values_mut() {
-        (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
+        partition.leader = Some(BrokerId(2));
+        partition.isr = [BrokerId(2)].into();
     }
     world.live(Duration::from_secs(15));
     let cause = "Page cluster: 6 partitions refuse acks=all writes: b3 does not copy from b2";

@@ -93,7 +93,8 @@ fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
 #[test]
 fn failback_is_taken_back_if_followers_do_not_copy() {
     let mut world = failback_has_failed();
-    let (others, all) = ([2, 3].map(BrokerId), [1, 2, 3].map(BrokerId));
+    let others = [2, 3].map(BrokerId);
+    let all = [1, 2, 3].map(BrokerId);
     let incident = world.first_incident();
     let sent = world
         .decisions()

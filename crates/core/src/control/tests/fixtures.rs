@@ -82,7 +82,8 @@ pub(super) fn approve(plan: PlanDigest) -> RequestBody {
 }
 
 pub(super) fn begin_maintenance(broker: BrokerId, seconds: u64) -> RequestBody {
-    let (lasts, reason) = (Duration::from_secs(seconds), "new disks".parse().unwrap());
+    let lasts = Duration::from_secs(seconds);
+    let reason = "new disks".parse().unwrap();
     RequestBody::BeginMaintenance {
         brokers: [broker].into(),
         lasts,
@@ -91,11 +92,9 @@ pub(super) fn begin_maintenance(broker: BrokerId, seconds: u64) -> RequestBody {
 }
 
 pub(super) fn topic_setting(name: &str, value: &str) -> ChangeRequest {
-    let (topic, name, value) = (
-        "t1".parse().unwrap(),
-        name.to_owned(),
-        Some(value.to_owned()),
-    );
+    let topic = "t1".parse().unwrap();
+    let name = name.to_owned();
+    let value = Some(value.to_owned());
     ChangeRequest::Setting {
         topic,
         name,

@@ -161,7 +161,8 @@ fn damaged_report_never_panics() {
 
 #[test]
 fn damaged_request_or_answer_never_panics() {
-    let (requests, answers) = (requests(), answers());
+    let requests = requests();
+    let answers = answers();
     let spoils = prop::collection::vec((any::<usize>(), hostile()), 1..4);
     proptest!(often(), |(which in any::<Index>(), spoils in spoils)| {
         let mut request = which.get(&requests).clone();

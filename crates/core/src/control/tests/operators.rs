@@ -48,7 +48,8 @@ fn repeated_command_is_carried_out_once() {
         "{:?}",
         world.answers
     );
-    let (head, records) = (world.controller.state().head, world.records.len());
+    let head = world.controller.state().head;
+    let records = world.records.len();
     world.request_and_commit(7, pause());
     assert!(
         matches!(

@@ -356,10 +356,8 @@ fn cool_downs_end_before_the_broker_leads_again() {
         });
         world.kill_and_commit();
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
-        let (state, taken_at) = (
-            world.controller.state(),
-            world.decisions()[0].snapshot.taken_at,
-        );
+        let state = world.controller.state();
+        let taken_at = world.decisions()[0].snapshot.taken_at;
         let after =
             |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
         assert_eq!(

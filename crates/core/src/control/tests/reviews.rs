@@ -286,10 +286,8 @@ fn repairs_of_tanist_are_not_held_against_rules() {
     let request = tanist_model::change::ChangeRequest::Return {
         broker: tanist_model::ids::BrokerId(1),
     };
-    (
-        change.by,
-        std::sync::Arc::make_mut(&mut change.plan).request,
-    ) = (Actor::Tanist, request);
+    change.by = Actor::Tanist;
+    std::sync::Arc::make_mut(&mut change.plan).request = request;
     assert_eq!(
         change_checked_as(&change, &with_rules(policy(Mode::Auto))),
         None

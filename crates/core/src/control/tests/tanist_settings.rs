@@ -92,7 +92,8 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
 #[test]
 fn assistants_cannot_suggest_what_people_may_do() {
     let mut world = auto();
-    let (name, value) = ("api.roles.bob".to_owned(), Some("admin".to_owned()));
+    let name = "api.roles.bob".to_owned();
+    let value = Some("admin".to_owned());
     let suggestion = ChangeCommand::Suggest {
         request: ChangeRequest::TanistSetting {
             name,

@@ -383,7 +383,8 @@ impl World {
                 .iter()
                 .map(|(id, known)| (*id, end(known)))
                 .collect();
-            let (sent_at, high_watermarks) = (self.now().at, BTreeMap::new());
+            let sent_at = self.now().at;
+            let high_watermarks = BTreeMap::new();
             self.fact(Fact::Offsets(OffsetsReading {
                 broker,
                 sent_at,
@@ -398,7 +399,8 @@ impl World {
                     cordoned: None,
                 };
                 let dirs = vec![dir];
-                let (replica_bytes, replica_dirs) = (BTreeMap::new(), BTreeMap::new());
+                let replica_bytes = BTreeMap::new();
+                let replica_dirs = BTreeMap::new();
                 self.fact(Fact::LogDirs(LogDirsReading {
                     broker,
                     sent_at,
@@ -413,7 +415,8 @@ impl World {
 
     /// Reads the topology.
     pub(super) fn report_topology(&mut self) {
-        let (topology, sent_at) = (Arc::new(self.topology.clone()), self.now().at);
+        let topology = Arc::new(self.topology.clone());
+        let sent_at = self.now().at;
         self.fact(Fact::Topology(TopologyReading {
             topology,
             sources: BTreeSet::new(),

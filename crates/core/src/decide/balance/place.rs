@@ -98,7 +98,8 @@ impl Search<'_> {
             return Ok(());
         };
         if let Some(broker) = self.brokers.get_mut(drained) {
-            (broker.usable, broker.may_lead) = (false, false);
+            broker.usable = false;
+            broker.may_lead = false;
         }
         let partitions = self.positions_of(|position| {
             self.partitions
@@ -332,10 +333,8 @@ fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<Pl
             .fold(0, |sum: u64, placed| sum.saturating_add(value(placed)))
             / count
     };
-    let (bytes, bytes_in_per_sec) = (
-        mean(|placed| placed.bytes),
-        mean(|placed| placed.bytes_in_per_sec),
-    );
+    let bytes = mean(|placed| placed.bytes);
+    let bytes_in_per_sec = mean(|placed| placed.bytes_in_per_sec);
     let with_load = |partition: &PlacedPartition| {
         if partition.bytes == 0 && partition.bytes_in_per_sec == 0 {
             PlacedPartition {

@@ -329,7 +329,8 @@ impl Search<'_> {
                 .filter(|broker| *broker != source)
                 .map(|broker| self.rack(*broker))
         };
-        let (old, new) = (self.rack(*source), self.rack(host));
+        let old = self.rack(*source);
+        let new = self.rack(host);
         (new == old || !others().any(|rack| rack == new) || others().any(|rack| rack == old))
             && (position != 0 || self.may_lead(host))
             && self.may_host(partition, host)

@@ -205,7 +205,8 @@ impl<'a> Search<'a> {
     /// Returns how much better the cluster becomes if this load moves to another broker. `None` if
     /// the other broker would become fuller than the fullest one was.
     pub(super) fn gain(&self, from: usize, to: usize, load: Load) -> Option<i64> {
-        let (from, to) = (self.brokers.get(from)?.load, self.brokers.get(to)?.load);
+        let from = self.brokers.get(from)?.load;
+        let to = self.brokers.get(to)?.load;
         let then = to + load;
         let too_full = |goal: &Goal| 0 < load.of(*goal) && self.ceiling.of(*goal) < then.of(*goal);
         if Goal::ALL.iter().any(too_full) {
@@ -417,7 +418,10 @@ impl Scales {
     fn new(brokers: &[Broker], partitions: &[Partition<'_>], small_loads: SmallLoads) -> Self {
         let mut used: BTreeSet<usize> = BTreeSet::new();
         let mut leading: BTreeSet<usize> = BTreeSet::new();
-        let (mut bytes_in, mut bytes_out, mut disk, mut leaders) = (0, 0, 0, 0);
+        let mut bytes_in = 0;
+        let mut bytes_out = 0;
+        let mut disk = 0;
+        let mut leaders = 0;
         for partition in partitions {
             // A new partition counts as one that has a single replica.
             let replicas = i128::try_from(partition.replicas.len())

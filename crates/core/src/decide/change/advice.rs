@@ -49,11 +49,9 @@ pub fn advise(
         replicas_min,
     };
     let (load, unchecked) = advisor.spread_load()?;
-    let (weak, unclean, unconfirmed) = (
-        advisor.weak_topics(),
-        advisor.unclean_topics(),
-        advisor.unconfirmed_topics(),
-    );
+    let weak = advisor.weak_topics();
+    let unclean = advisor.unclean_topics();
+    let unconfirmed = advisor.unconfirmed_topics();
     let mut advice = Vec::new();
     advice.extend(
         unclean
@@ -137,10 +135,8 @@ impl<'a> Advisor<'a> {
         if !down.is_empty() {
             return Ok((Vec::new(), Some(UncheckedLoad::BrokersDown(down))));
         }
-        let (input, limits) = (
-            self.cluster.balance_input(self.policy),
-            Cluster::limits(u64::MAX),
-        );
+        let input = self.cluster.balance_input(self.policy);
+        let limits = Cluster::limits(u64::MAX);
         let leaders = balance_leaders(&input, &limits);
         let reached = leaders.goals.clone();
         let hot = self.hot_partitions(&leaders);
@@ -278,7 +274,8 @@ impl<'a> Advisor<'a> {
     /// Advises more replicas. If there are enough, fewer of them should have to be in sync.
     fn strengthen(&self, weak: &WeakTopic<'_>) -> Option<Advice> {
         let topic: TopicName = weak.topic.name.parse().ok()?;
-        let (internal, min_isr) = (weak.topic.internal, min_isr(weak.topic));
+        let internal = weak.topic.internal;
+        let min_isr = min_isr(weak.topic);
         let problem = |failures_after| Problem::FewReplicas {
             topic: topic.clone(),
             partitions: weak.partitions,
@@ -402,7 +399,9 @@ impl<'a> Advisor<'a> {
         name: &str,
         value: &str,
     ) -> Option<Advice> {
-        let (name, value, internal) = (name.to_owned(), Some(value.to_owned()), topic.internal);
+        let name = name.to_owned();
+        let value = Some(value.to_owned());
+        let internal = topic.internal;
         let request = ChangeRequest::Setting {
             topic: topic.name.parse().ok()?,
             name,

@@ -176,10 +176,8 @@ impl<'a> Cluster<'a> {
     pub(super) fn balance_input(&self, policy: &Policy) -> BalanceInput {
         let replica_bytes = self.mean_replica_bytes();
         let broker = |id: &BrokerId| {
-            let (rack, disk_bytes) = (
-                self.rack(*id).cloned(),
-                self.kafka_disk_bytes(*id, replica_bytes),
-            );
+            let rack = self.rack(*id).cloned();
+            let disk_bytes = self.kafka_disk_bytes(*id, replica_bytes);
             let may_lead = self.may_lead(*id, policy);
             (
                 *id,
@@ -193,7 +191,8 @@ impl<'a> Cluster<'a> {
         };
         let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());
         let rates = per_replica(&self.readings.log_dirs, |dirs| dirs.rates());
-        let (mut sizes, mut rates) = (sizes.sorted_lookup(), rates.sorted_lookup());
+        let mut sizes = sizes.sorted_lookup();
+        let mut rates = rates.sorted_lookup();
         let partition = |(id, partition): (&PartitionId, &Partition)| PlacedPartition {
             id: *id,
             replicas: partition.replicas.clone(),
@@ -235,7 +234,8 @@ impl<'a> Cluster<'a> {
     /// is full, if all have the mean size.
     fn kafka_disk_bytes(&self, broker: BrokerId, mean_replica_bytes: u64) -> Option<u64> {
         let known = self.readings.log_dirs.get(&broker)?;
-        let (disks, replicas) = (known.disks()?, known.total_replica_bytes());
+        let disks = known.disks()?;
+        let replicas = known.total_replica_bytes();
         let sum = |bytes: fn(&Volume) -> u64| {
             disks
                 .volumes()

@@ -76,7 +76,8 @@ impl Planner<'_> {
             batches.iter().map(Vec::as_slice),
             self.policy.change.throttle.0,
         )?;
-        (preview.racks, preview.leaders_percent) = (racks, leaders_percent);
+        preview.racks = racks;
+        preview.leaders_percent = leaders_percent;
         let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
@@ -137,7 +138,8 @@ impl Planner<'_> {
             self.request,
             ChangeRequest::Return { .. } | ChangeRequest::Undo { .. }
         );
-        let (mut unhealthy, mut fewer_racks) = (Vec::new(), Vec::new());
+        let mut unhealthy = Vec::new();
+        let mut fewer_racks = Vec::new();
         for change in changes {
             let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else {
                 continue;
@@ -179,7 +181,8 @@ impl Planner<'_> {
             });
         }
         if !fewer_racks.is_empty() {
-            let (partitions, excluded) = (self.named(fewer_racks), self.cluster.excluded.clone());
+            let partitions = self.named(fewer_racks);
+            let excluded = self.cluster.excluded.clone();
             return Err(ChangeRefusal::FewerRacks {
                 partitions,
                 excluded,
@@ -329,7 +332,8 @@ impl Planner<'_> {
 
 pub(super) fn check_size(changes: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
     if MOVED_PARTITIONS_MAX < changes.len() {
-        let (partitions, limit) = (count(changes.len()), count(MOVED_PARTITIONS_MAX));
+        let partitions = count(changes.len());
+        let limit = count(MOVED_PARTITIONS_MAX);
         return Err(ChangeRefusal::PlanTooLarge { partitions, limit });
     }
     Ok(())
@@ -350,9 +354,11 @@ fn copy_steps(
         return batches.into_iter().map(reassign).collect();
     };
     let mut settings = broker_rates(&batches, active, Some(rate));
-    let (mut steps, mut batches) = (Vec::new(), batches.into_iter().peekable());
+    let mut steps = Vec::new();
+    let mut batches = batches.into_iter().peekable();
     while batches.peek().is_some() {
-        let (mut throttled, mut copies) = (BTreeMap::<TopicId, [String; 2]>::new(), Vec::new());
+        let mut throttled = BTreeMap::<TopicId, [String; 2]>::new();
+        let mut copies = Vec::new();
         for batch in batches.by_ref() {
             let is_full = name_throttled(&mut throttled, &batch);
             copies.push(reassign(batch));
@@ -403,10 +409,8 @@ fn broker_rates(
         .filter(|broker| active.contains(broker))
         .collect();
     let setting = |broker: BrokerId| {
-        let (owner, to) = (
-            SettingOwner::Broker(broker),
-            rate.map(|rate| rate.to_string()),
-        );
+        let owner = SettingOwner::Broker(broker);
+        let to = rate.map(|rate| rate.to_string());
         THROTTLE_RATES.map(|name| SettingChange {
             owner,
             name: name.to_owned(),

@@ -18,7 +18,8 @@ impl Planner<'_> {
     /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions.
     pub(super) fn demote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
-        let (topology, work) = (self.cluster.topology, &self.cluster.work);
+        let topology = self.cluster.topology;
+        let work = &self.cluster.work;
         let is_demoted =
             |broker: &BrokerId| brokers.contains(broker) || work.demoted.contains(broker);
         let can_take_over = |broker: &BrokerId| {
@@ -33,7 +34,8 @@ impl Planner<'_> {
         {
             *led.entry(leader).or_default() += 1;
         }
-        let (mut changes, mut kept) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut kept = Vec::new();
         for (id, partition) in &topology.partitions {
             let preferred = partition.replicas.first().copied();
             let is_led = partition
@@ -87,7 +89,8 @@ impl Planner<'_> {
         brokers: &BTreeSet<BrokerId>,
     ) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
-        let (topology, work) = (self.cluster.topology, &self.cluster.work);
+        let topology = self.cluster.topology;
+        let work = &self.cluster.work;
         if let Some(broker) = brokers.difference(&work.demoted).next() {
             return Err(ChangeRefusal::NotDemoted { broker: *broker });
         }
@@ -96,7 +99,8 @@ impl Planner<'_> {
         }
         let stays_demoted =
             |broker: &BrokerId| work.demoted.contains(broker) && !brokers.contains(broker);
-        let (mut changes, mut not_in_sync) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut not_in_sync = Vec::new();
         for (id, order) in &work.orders_before_demotion {
             let (Some(partition), Some(first)) = (topology.partitions.get(id), order.first())
             else {

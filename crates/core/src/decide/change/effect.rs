@@ -78,7 +78,8 @@ impl Cluster<'_> {
         negligible_mean: u64,
     ) -> Option<(BrokerId, u32)> {
         let brokers = u64::try_from(self.usable_brokers().count()).unwrap_or(u64::MAX);
-        let (mut total, mut highest) = (0_u64, None);
+        let mut total = 0_u64;
+        let mut highest = None;
         for (broker, load) in loads {
             total = total.saturating_add(load);
             highest = highest.max(Some((load, Reverse(broker))));

@@ -83,10 +83,8 @@ fn strimzi(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
 }
 
 fn terraform(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
-    let (mut patch, mut config) = (
-        format!("resource \"kafka_topic\" \"{}\" {{\n", topic.text()),
-        String::new(),
-    );
+    let mut patch = format!("resource \"kafka_topic\" \"{}\" {{\n", topic.text());
+    let mut config = String::new();
     for field in fields {
         match field {
             OwnedField::Partitions(count) => {

@@ -108,7 +108,8 @@ fn progress(
         return CopyState::Done;
     };
     let brokers = |replicas: &[BrokerId]| replicas.iter().copied().collect::<BTreeSet<_>>();
-    let (current, wanted) = (brokers(&partition.replicas), brokers(&change.to));
+    let current = brokers(&partition.replicas);
+    let wanted = brokers(&change.to);
     // Kafka lists old and new replicas until all new ones are in sync.
     let is_copying = change.copies_data() && wanted.is_subset(&current);
     if current == wanted

@@ -72,7 +72,8 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
             .leader
             .filter(|leader| replicas.contains(leader))
             .or(replicas.first().copied());
-        (partition.replicas, partition.reassigning) = (replicas.to_vec(), false);
+        partition.replicas = replicas.to_vec();
+        partition.reassigning = false;
         partition.isr = replicas.iter().copied().collect();
         if let Some((_, reassigning)) = &mut readings.reassigning {
             reassigning.remove(&id);

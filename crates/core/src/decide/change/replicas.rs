@@ -172,10 +172,8 @@ impl Planner<'_> {
         what: BalanceGoal,
         bytes_max: Option<u64>,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let (input, limits) = (
-            self.cluster.balance_input(self.policy),
-            Cluster::limits(bytes_max.unwrap_or(u64::MAX)),
-        );
+        let input = self.cluster.balance_input(self.policy);
+        let limits = Cluster::limits(bytes_max.unwrap_or(u64::MAX));
         let balance = match what {
             BalanceGoal::Leaders => balance_leaders(&input, &limits),
             BalanceGoal::Replicas => balance_replicas(&input, &limits),
@@ -221,7 +219,8 @@ impl Planner<'_> {
         &self,
         replicas: &BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let (mut changes, mut warnings) = (Vec::new(), BTreeSet::new());
+        let mut changes = Vec::new();
+        let mut warnings = BTreeSet::new();
         for (topic, partitions) in replicas {
             let (id, found) = self.cluster.topic(topic)?;
             if found.internal {

@@ -180,7 +180,8 @@ fn longest(
     fits: impl Fn(Duration) -> bool,
 ) -> Option<u64> {
     let hours = |time: Duration| time.as_secs() / 3600;
-    let (mut low, mut high) = (hours(shorter), longer.map_or(24 * 365, hours));
+    let mut low = hours(shorter);
+    let mut high = longer.map_or(24 * 365, hours);
     while low + 1 < high {
         let middle = low.midpoint(high);
         if fits(Duration::from_secs(middle.saturating_mul(3600))) {

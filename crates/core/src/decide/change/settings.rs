@@ -77,7 +77,8 @@ impl Planner<'_> {
         if own.is_none() {
             warnings.push(ChangeWarning::OldValueUnknown);
         }
-        let (owner, from) = (SettingOwner::Topic(id), own.flatten());
+        let owner = SettingOwner::Topic(id);
+        let from = own.flatten();
         let change = SettingChange {
             owner,
             name: name.to_owned(),
@@ -87,7 +88,8 @@ impl Planner<'_> {
         let forecast = self.retention_forecast(id, name, change.to.as_deref());
         let mut plan = self.change_settings(vec![change], warnings);
         if let Some((retention, disk, warning)) = forecast {
-            (plan.preview.retention, plan.preview.fullest_disk) = (Some(retention), disk);
+            plan.preview.retention = Some(retention);
+            plan.preview.fullest_disk = disk;
             plan.warnings.extend(warning);
         }
         Ok(plan)
@@ -109,7 +111,8 @@ impl Planner<'_> {
         if let Some(broker) = broker {
             self.cluster.check_broker(broker)?;
             if found.scope == SettingScope::Cluster {
-                let (name, value) = (name.to_owned(), value.map(str::to_owned));
+                let name = name.to_owned();
+                let value = value.map(str::to_owned);
                 let nearest = ChangeRequest::BrokerSetting {
                     broker: None,
                     name: name.clone(),
@@ -181,7 +184,8 @@ impl Planner<'_> {
                 else {
                     continue;
                 };
-                let (min, max) = ((now / 2).max(1), now.saturating_mul(2));
+                let min = (now / 2).max(1);
+                let max = now.saturating_mul(2);
                 if !(min..=max).contains(&new) {
                     return Err(format!(
                         "{min} to {max}, because {id} has {now}, and Kafka at most halves or \
@@ -216,10 +220,8 @@ impl Planner<'_> {
             let SettingOwner::Topic(topic) = change.owner else {
                 return self.harm_on_brokers(change);
             };
-            let (from, default) = (
-                self.effective_value(topic, &change.name),
-                self.default_value(&change.name),
-            );
+            let from = self.effective_value(topic, &change.name);
+            let default = self.default_value(&change.name);
             topic_setting(&change.name)?
                 .harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
         };
@@ -313,7 +315,8 @@ impl Planner<'_> {
     /// Warns that Kafka forgets which copies of partitions without a leader are complete when
     /// `min.insync.replicas` changes (KIP-966).
     fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
-        let (mut partitions, mut brokers) = (NamedPartitions::new(), BTreeSet::new());
+        let mut partitions = NamedPartitions::new();
+        let mut brokers = BTreeSet::new();
         for (id, partition) in &self.cluster.topology.partitions {
             let topic = self.cluster.topology.topics.get(&id.topic)?;
             if partition.leader.is_none() && self.counts(change.owner, id.topic) {

@@ -43,7 +43,8 @@ fn replicas(count: u16) -> ChangeRequest {
 }
 
 fn setting(name: &str, value: Option<&str>) -> ChangeRequest {
-    let (name, value) = (name.to_owned(), value.map(str::to_owned));
+    let name = name.to_owned();
+    let value = value.map(str::to_owned);
     ChangeRequest::Setting {
         topic: topic("t1"),
         name,
@@ -79,10 +80,8 @@ fn large_plan_contains_only_the_most_useful_moves() {
         past: &past,
         policy: &cluster.policy,
     };
-    let (old, new) = (
-        vec![BrokerId(1), BrokerId(2)],
-        vec![BrokerId(2), BrokerId(1)],
-    );
+    let old = vec![BrokerId(1), BrokerId(2)];
+    let new = vec![BrokerId(2), BrokerId(1)];
     let swap = |partition: &PartitionId| ReplicaMove {
         partition: *partition,
         old: old.clone(),
@@ -155,7 +154,8 @@ fn large_topic_is_copied_in_batches_with_short_settings() {
     let cluster =
         "broker b1\nbroker b2\nbroker b3\np0..p4999 led b1 of 1,2 isr 1,2 min 1\nsize 1000000000\n";
     let plan = Cluster::parse(cluster).plan(&replicas(3)).unwrap();
-    let (mut throttled, mut copied) = (BTreeSet::new(), 0);
+    let mut throttled = BTreeSet::new();
+    let mut copied = 0;
     for step in &plan.steps {
         match step {
             ChangeStep::ChangeSettings { settings } => {
@@ -922,7 +922,8 @@ fn throttle_of_somebody_else_is_restored() {
 
 #[test]
 fn change_must_end_before_it_is_undone() {
-    let (change, broker) = (ChangeId(IncidentId(4)), BrokerId(1));
+    let change = ChangeId(IncidentId(4));
+    let broker = BrokerId(1);
     let plan = Arc::new(
         Cluster::parse(SMALL)
             .plan(&ChangeRequest::Drain { broker })
@@ -1197,12 +1198,10 @@ fn demotion_spreads_leaders_and_names_those_that_stay() {
 #[test]
 fn promotion_needs_a_demoted_broker_that_is_in_sync() {
     let mut cluster = Cluster::parse("broker b1\nbroker b2\np0 led b2 of 2,1 isr 2\n");
-    let (broker, request) = (
-        BrokerId(1),
-        ChangeRequest::Promote {
-            brokers: [BrokerId(1)].into(),
-        },
-    );
+    let broker = BrokerId(1);
+    let request = ChangeRequest::Promote {
+        brokers: [BrokerId(1)].into(),
+    };
     assert_eq!(
         cluster.plan(&request),
         Err(ChangeRefusal::NotDemoted { broker })

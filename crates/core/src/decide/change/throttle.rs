@@ -71,7 +71,8 @@ impl ThrottleWatch {
         self.fewest_behind = self.fewest_behind.min(behind);
         let is_worse = self.fewest_behind < behind;
         if is_worse != self.is_worse {
-            (self.is_worse, self.since) = (is_worse, now);
+            self.is_worse = is_worse;
+            self.since = now;
         }
         let mut rate = current;
         let wait = if is_worse { SLOWER_AFTER } else { FASTER_AFTER };
@@ -233,7 +234,8 @@ mod tests {
         let plan = plan();
         let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
         let mut watch = ThrottleWatch::new(at(0), &plan, &topology(states[0]), &BTreeSet::new());
-        let (mut current, mut changes) = (800, vec![(0, 800)]);
+        let mut current = 800;
+        let mut changes = vec![(0, 800)];
         for (begin, state) in (0..).step_by(400).zip(states) {
             let topology = topology(state);
             for second in begin..begin + 400 {
@@ -252,7 +254,8 @@ mod tests {
 
     #[test]
     fn copies_get_slower_and_stop_while_other_replicas_are_behind() {
-        let (well, behind) = ("p1 led b1 of 1,2 isr 1,2\n", "p1 led b1 of 1,2 isr 1\n");
+        let well = "p1 led b1 of 1,2 isr 1,2\n";
+        let behind = "p1 led b1 of 1,2 isr 1\n";
         assert_eq!(
             rates(&[well, behind]),
             [(430, 400), (460, 200), (490, 100), (520, 0)]
@@ -265,10 +268,8 @@ mod tests {
 
     #[test]
     fn replicas_that_were_behind_before_do_not_count() {
-        let (one, two) = (
-            "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1,2\n",
-            "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1\n",
-        );
+        let one = "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1,2\n";
+        let two = "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1\n";
         assert_eq!(rates(&[one, one]), []);
         assert_eq!(rates(&[one, two])[0], (430, 400));
     }

@@ -123,10 +123,8 @@ impl Planner<'_> {
                 .partitions
                 .get(&id)
                 .filter(|now| !now.replicas.contains(&broker))?;
-            let (from, to) = (
-                partition.replicas.clone(),
-                [partition.replicas.as_slice(), &[broker]].concat(),
-            );
+            let from = partition.replicas.clone();
+            let to = [partition.replicas.as_slice(), &[broker]].concat();
             let change = ReplicaChange {
                 partition: id,
                 from,
@@ -231,7 +229,8 @@ impl Planner<'_> {
         let changes: BTreeMap<PartitionId, _> = moved_partitions(past)
             .map(|change| (change.partition, change))
             .collect();
-        let (mut old, mut moved_since) = (Vec::new(), Vec::new());
+        let mut old = Vec::new();
+        let mut moved_since = Vec::new();
         for (id, change) in changes {
             let Some(partition) = self.cluster.topology.partitions.get(&id) else {
                 continue;

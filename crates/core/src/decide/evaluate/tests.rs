@@ -95,7 +95,9 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
             .or(replicas.first())
             .copied()
             .unwrap_or(1);
-        let (all, isr, elr) = (join(replicas), join(&isr), join(&elr));
+        let all = join(replicas);
+        let isr = join(&isr);
+        let elr = join(&elr);
         text += &format!("p{number} led b{leader} of {all} isr {isr} elr {elr} min {min_isr}\n");
     }
     // Two nodes see b1 as unreachable, so that there is usually something to decide.
@@ -349,7 +351,8 @@ fn order_of_facts_does_not_change_the_digest() {
     let first = format!("{}{REFUSED}", PLAIN.replace("p0..p5", "p0..p19"));
     let mut runner = TestRunner::deterministic();
     let generated = (0..400).map(|_| random_cluster().new_tree(&mut runner).unwrap().current());
-    let (mut rng, mut planned) = (42_u64, 0);
+    let mut rng = 42_u64;
+    let mut planned = 0;
     for text in std::iter::once(first).chain(generated) {
         let (snapshot, policy) = parse(&text);
         let mut results: BTreeSet<String> = (0..3)

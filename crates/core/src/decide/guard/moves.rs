@@ -207,16 +207,16 @@ fn check_move(
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    let (target, is_reordered) = (
-        moved.new_leader,
-        is_permutation(&moved.old_replicas, &moved.new_replicas),
-    );
+    let target = moved.new_leader;
+    let is_reordered = is_permutation(&moved.old_replicas, &moved.new_replicas);
     // The request elects the first replica, whatever the plan says.
     let elects_new_leader = !matches!(action, Action::ReorderAndElect { .. })
         || moved.new_replicas.first() == Some(&target);
     let target_is_unhealthy =
         context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
-    let (mut reassigning, mut unsafe_removals, mut halting) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reassigning = Vec::new();
+    let mut unsafe_removals = Vec::new();
+    let mut halting = Vec::new();
     for id in moved.partitions.iter() {
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
             objections.insert(Objection::ClusterStateChanged);
@@ -317,7 +317,9 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     if moves.is_empty() {
         return;
     }
-    let (mut movable, mut reassigning, mut out_of_sync) = (0_usize, Vec::new(), None);
+    let mut movable = 0_usize;
+    let mut reassigning = Vec::new();
+    let mut out_of_sync = None;
     for moved in moves {
         for id in moved.partitions.iter() {
             let Some(partition) = context.snapshot.topology.partitions.get(&id) else {

@@ -91,7 +91,8 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
         let min_isr = configured.map_or(partition.replicas.len(), |min| {
             usize::from(min).min(partition.replicas.len())
         });
-        let (in_sync, left) = (partition.isr.len(), partition.isr.len() - 1);
+        let in_sync = partition.isr.len();
+        let left = partition.isr.len() - 1;
         if is_available && left == 0 {
             unavailable.push(*id);
         } else if is_available && min_isr <= in_sync && left < min_isr {

@@ -296,10 +296,8 @@ fn objections_to_reassignment(extra: &str, to: &[i32]) -> Vec<Objection> {
     objections_to_changed_plan(
         &refused(&format!("broker b4\np9 led b2 of 2,3 isr 2,3\n{extra}")),
         |plan| {
-            let (from, to) = (
-                vec![BrokerId(2), BrokerId(3)],
-                to.iter().copied().map(BrokerId).collect(),
-            );
+            let from = vec![BrokerId(2), BrokerId(3)];
+            let to = to.iter().copied().map(BrokerId).collect();
             let change = ReplicaChange {
                 partition: partition(9),
                 from,

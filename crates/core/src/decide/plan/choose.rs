@@ -60,11 +60,10 @@ pub(super) fn choose_leaders<'a>(
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
     let mut log_ends = snapshot.log_ends.sorted_lookup();
-    let (mut records_in, mut bytes_in) = (
-        snapshot.records_in_per_sec.sorted_lookup(),
-        snapshot.bytes_in_per_sec.sorted_lookup(),
-    );
-    let (mut ends, mut candidates) = (Vec::new(), Vec::new());
+    let mut records_in = snapshot.records_in_per_sec.sorted_lookup();
+    let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
+    let mut ends = Vec::new();
+    let mut candidates = Vec::new();
     for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
             continue;

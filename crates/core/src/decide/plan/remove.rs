@@ -235,7 +235,8 @@ fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> 
         .iter()
         .position(|replica| *replica == leader)
         .unwrap_or(0);
-    let (to_second, to_last) = (1, count.minus(1));
+    let to_second = 1;
+    let to_last = count.minus(1);
     // With two replicas, the only possible turn may put the failed broker first.
     let mut fallback = None;
     for places in [to_leader, to_second, to_last] {

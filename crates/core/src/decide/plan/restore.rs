@@ -125,7 +125,8 @@ fn partition_moves<'a>(
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
-    let (mut changes, mut waiting) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut waiting = Vec::new();
     for original in undo {
         let Some(leader) = original.replicas.first().copied() else {
             continue;

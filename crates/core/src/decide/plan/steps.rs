@@ -30,7 +30,8 @@ impl<'a> PartitionMove<'a> {
         to: Cow<'a, [BrokerId]>,
         new_leader: BrokerId,
     ) -> Self {
-        let (leader, leader_epoch) = (partition.leader, partition.leader_epoch);
+        let leader = partition.leader;
+        let leader_epoch = partition.leader_epoch;
         let from = Cow::Borrowed(partition.replicas.as_slice());
         Self {
             id,

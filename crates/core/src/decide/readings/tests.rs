@@ -229,8 +229,8 @@ fn writes_wait_for_followers_that_stop_copying() {
                 leader_epoch: None,
             };
             let led = (broker == BrokerId(1)).then_some((partition(0), Offset(high_watermark)));
-            let (log_ends, high_watermarks) =
-                ([(partition(0), end)].into(), led.into_iter().collect());
+            let log_ends = [(partition(0), end)].into();
+            let high_watermarks = led.into_iter().collect();
             readings.note_offsets(&OffsetsReading {
                 broker,
                 sent_at,

@@ -33,7 +33,8 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
     if tried.detect.timeout == policy.detect.timeout {
         return None;
     }
-    let (silent_for, mut end) = (seen.silent_for?, SilenceEnd::NotRecorded);
+    let silent_for = seen.silent_for?;
+    let mut end = SilenceEnd::NotRecorded;
     let mut lasted = silent_for;
     for (decision, policy) in later {
         let Some(seen) = observation(broker, decision, policy) else {

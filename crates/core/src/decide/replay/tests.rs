@@ -44,8 +44,10 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
     .into_iter()
     .chain(decided);
     let entry = |(index, body)| {
-        let (at, written_by, term, incident) =
-            (Default::default(), NodeId(1), Term(1), Some(IncidentId(4)));
+        let at = Default::default();
+        let written_by = NodeId(1);
+        let term = Term(1);
+        let incident = Some(IncidentId(4));
         let record = Record {
             version: RECORD_VERSION,
             at,

@@ -237,8 +237,10 @@ fn about_new_leaders(
     failed: Option<BrokerId>,
     snapshot: &Snapshot,
 ) -> Vec<Statement> {
-    let (mut in_sync, mut not_in_sync, mut unknown, mut same_rack) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut in_sync = Vec::new();
+    let mut not_in_sync = Vec::new();
+    let mut unknown = Vec::new();
+    let mut same_rack = Vec::new();
     let mut records_behind_max = 0;
     for (&broker, partitions) in leaders {
         let known = || {

@@ -59,7 +59,8 @@ impl ExamQuestion {
                 review.broken().any(|(id, _)| id == rule),
             ),
         };
-        (*asked, *right) = (*asked + 1, *right + u32::from(is_right));
+        *asked = *asked + 1;
+        *right = *right + u32::from(is_right);
         result.slowest_review_ms = result.slowest_review_ms.max(review.latency_ms);
     }
 }
@@ -71,7 +72,8 @@ pub fn questions() -> Vec<ExamQuestion> {
 }
 
 fn failovers() -> [ExamQuestion; 4] {
-    let (failed, leader) = (BrokerId(1), BrokerId(2));
+    let failed = BrokerId(1);
+    let leader = BrokerId(2);
     let question = |right_answer, statements| {
         let changes = vec![PlannedChange::ReplaceLeader {
             from: failed,
@@ -214,10 +216,8 @@ fn changes() -> Vec<ExamQuestion> {
             wall_ms,
             reason: reason.parse().ok(),
         };
-        let (changes, statements) = (
-            vec![PlannedChange::Requested(RequestedChange::Setting)],
-            vec![Statement::CanBeUndone],
-        );
+        let changes = vec![PlannedChange::Requested(RequestedChange::Setting)];
+        let statements = vec![Statement::CanBeUndone];
         let brief = ReviewBrief {
             changes,
             statements,

@@ -152,7 +152,8 @@ impl BrokerConnection {
     }
 
     pub(super) fn detection(&self, now: Timestamp, policy: &DetectPolicy) -> DetectionView {
-        let (longest_pause, timeout) = (self.longest_pause(now), self.timeout(now, policy));
+        let longest_pause = self.longest_pause(now);
+        let timeout = self.timeout(now, policy);
         DetectionView {
             response_gap: self.usual_gap,
             longest_pause,

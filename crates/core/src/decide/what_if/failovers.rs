@@ -54,10 +54,8 @@ impl Failovers {
     /// it. A plan that the guard holds back gets another try after the others, because they may
     /// have replaced a dead leader that was in its way.
     pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
-        let (mut snapshot, awaited) = (
-            failed_snapshot(dry_run, failure),
-            awaited_log_ends(dry_run, failure),
-        );
+        let mut snapshot = failed_snapshot(dry_run, failure);
+        let awaited = awaited_log_ends(dry_run, failure);
         let mut failovers = Self {
             unread_replicas: awaited.len(),
             ..Self::default()
@@ -306,7 +304,8 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
-    (constraints.in_flight, constraints.isolation) = (None, None);
+    constraints.in_flight = None;
+    constraints.isolation = None;
     // An earlier outage would give the new one its name.
     for (_, record) in constraints
         .brokers
@@ -424,7 +423,9 @@ fn observe(
     if observation.reachability.is_unreachable() {
         // The last answer is older than the failure, so it does not contradict.
         let last_answer = Some(LASTED.saturating_mul(2));
-        (observation.unchanged_for, observation.client_traffic) = (LASTED, ClientTraffic::None);
-        (observation.silent_for, observation.last_success_sent_ago) = (last_answer, last_answer);
+        observation.unchanged_for = LASTED;
+        observation.client_traffic = ClientTraffic::None;
+        observation.silent_for = last_answer;
+        observation.last_success_sent_ago = last_answer;
     }
 }

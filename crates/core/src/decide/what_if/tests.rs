@@ -291,8 +291,8 @@ fn times_are_those_of_the_slowest_partition_and_client() {
             && !isolates(&format!("{SIX}paused"), "b1")
     );
     let mut active = cluster(SIX);
-    (active.controllers, active.snapshot.controller) =
-        ([1, 2, 3].map(ControllerId).into(), Some(ControllerId(1)));
+    active.controllers = [1, 2, 3].map(ControllerId).into();
+    active.snapshot.controller = Some(ControllerId(1));
     let cases = [
         (isolating(SIX), BrokerFailure::Hang),
         (

@@ -52,11 +52,9 @@ impl<N: Network> Client<N> {
 
     /// Asks the first of these brokers. If it is slow, also asks the next one.
     pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
-        let (mut remaining, mut replies, mut error) = (
-            brokers.into_iter(),
-            FuturesUnordered::new(),
-            ProbeError::NoAnswer,
-        );
+        let mut remaining = brokers.into_iter();
+        let mut replies = FuturesUnordered::new();
+        let mut error = ProbeError::NoAnswer;
         loop {
             if let Some(broker) = remaining.next() {
                 self.known.count_request(broker, self.network.now());

@@ -98,7 +98,9 @@ impl<N: Network> Pinger<'_, N> {
     /// interval applies. So a broker that is down for long gets no flood of connections.
     async fn connect(&self) -> Greeted<N> {
         let intervals = self.client.intervals;
-        let (mut attempts, mut refused, mut capped) = (0_u32, 0_u32, 0_u32);
+        let mut attempts = 0_u32;
+        let mut refused = 0_u32;
+        let mut capped = 0_u32;
         loop {
             let began = self.client.network.now();
             let error = match self.open().await {
@@ -268,7 +270,8 @@ impl<N: Network> Pinger<'_, N> {
     }
 
     async fn report_opened(&self, greeting: Pong) {
-        let (broker, release) = (self.broker, greeting.release);
+        let broker = self.broker;
+        let release = greeting.release;
         self.client.known.learn_release(broker, release);
         self.client
             .network

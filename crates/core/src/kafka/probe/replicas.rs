@@ -82,10 +82,8 @@ impl<N: Network> Client<N> {
                 .get(id)
                 .is_some_and(|known| known.leader == Some(broker))
         };
-        let (led, hosted) = (
-            partitions.iter().filter(leads).copied().collect(),
-            partitions.into_iter().collect(),
-        );
+        let led = partitions.iter().filter(leads).copied().collect();
+        let hosted = partitions.into_iter().collect();
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
         match self

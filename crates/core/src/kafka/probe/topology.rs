@@ -49,7 +49,8 @@ impl<N: Network> Client<N> {
     /// Reads the topology once, from the first of these brokers.
     pub(super) async fn probe_topology(self: Arc<Self>, brokers: Vec<BrokerId>) {
         self.watch_new_brokers();
-        let (client, sent_at) = (&*self, self.network.now());
+        let client = &*self;
+        let sent_at = self.network.now();
         let read = |broker| async move {
             // Kafka needs two requests for it.
             (0..2).for_each(|_| client.known.count_request(broker, sent_at));
@@ -65,8 +66,9 @@ impl<N: Network> Client<N> {
             .take(BROKERS_PER_QUERY)
             .map(read)
             .collect();
-        let (mut sources, mut views, mut error) =
-            (BTreeSet::new(), Vec::new(), ProbeError::NoAnswer);
+        let mut sources = BTreeSet::new();
+        let mut views = Vec::new();
+        let mut error = ProbeError::NoAnswer;
         loop {
             // After the first answer, wait only briefly for the second one.
             let limit = if views.is_empty() {
@@ -131,10 +133,8 @@ impl<N: Network> Client<N> {
             self.known
                 .add_reassigning(partitions_with_new_replicas(&before, &topology));
         }
-        let (min_isr, reassigning) = (
-            self.known.min_isr(),
-            self.known.reassigning_in(&topology, self.network.now()),
-        );
+        let min_isr = self.known.min_isr();
+        let reassigning = self.known.reassigning_in(&topology, self.network.now());
         let is_complete = topology
             .topics
             .iter()
@@ -158,7 +158,8 @@ impl<N: Network> Client<N> {
     /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
     /// and the reassignments as soon as a partition has other replicas.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
-        let (mut all_read_at, mut listed_for) = (None, Arc::<Topology>::default());
+        let mut all_read_at = None;
+        let mut listed_for = Arc::<Topology>::default();
         for offset in 1.. {
             let began = self.network.now();
             if let Some(topology) = self.known.topology()

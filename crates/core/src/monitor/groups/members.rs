@@ -99,7 +99,8 @@ impl Membership {
             self.ends
                 .drain(..self.ends.len().saturating_sub(CRASH_LOOP_ENDS));
         }
-        (self.state, self.members) = (state, members);
+        self.state = state;
+        self.members = members;
     }
 
     fn note_readers(

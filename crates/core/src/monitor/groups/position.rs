@@ -197,7 +197,9 @@ impl Position {
 
     /// Forgets the wait and the rates until now, because the group could not read or commit.
     fn excuse_delay(&mut self, now: Timestamp) {
-        (self.waiting_since, self.samples, self.progress.rates) = (now, None, None);
+        self.waiting_since = now;
+        self.samples = None;
+        self.progress.rates = None;
     }
 
     /// Notes a commit. `log` is `None` if the leader did not answer.
@@ -209,7 +211,8 @@ impl Position {
         tolerance: Tolerance,
         now: Timestamp,
     ) {
-        let (committed, has_moved) = (commit.offset, commit.offset != self.commit.offset);
+        let committed = commit.offset;
+        let has_moved = commit.offset != self.commit.offset;
         if has_moved {
             self.note_move(committed, tolerance, now);
         }
@@ -221,18 +224,17 @@ impl Position {
         };
         let was_blocked = self.progress.is_behind && self.waits_for_transaction();
         self.evidence.note(committed, has_moved, self.range, range);
-        (self.range, self.misses) = (Some(range), 0);
+        self.range = Some(range);
+        self.misses = 0;
         if was_blocked && !self.waits_for_transaction() {
             self.excuse_delay(now);
         }
         self.unread = self.evidence.unread(committed, range, transactions);
         let has_read_all = self.unread == Unread::Nothing;
         if has_read_all {
-            (
-                self.waiting_since,
-                self.progress.lag,
-                self.progress.is_lower_bound,
-            ) = (now, Lag::default(), false);
+            self.waiting_since = now;
+            self.progress.lag = Lag::default();
+            self.progress.is_lower_bound = false;
         } else {
             let oldest = self.evidence.oldest_unread(committed, range, transactions);
             let known = self.written_at.filter(|(offset, _)| *offset == oldest);
@@ -273,20 +275,24 @@ impl Position {
         if was_reset
             || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since())
         {
-            (self.samples, self.progress.rates) = (None, None);
+            self.samples = None;
+            self.progress.rates = None;
         }
         // Tanist has seen only a part of the first wait.
         if self.moved_at.is_some() {
             let [last, _] = self.waits;
             self.waits = [Some(now.since(self.waiting_since)), last];
         }
-        (self.moved_at, self.waiting_since, self.written_at) = (Some(now), now, None);
+        self.moved_at = Some(now);
+        self.waiting_since = now;
+        self.written_at = None;
     }
 
     fn measure_rates(&mut self, sample: Sample) {
         let [first, next] = self.samples.get_or_insert([sample; 2]);
         if RATE_WINDOW <= sample.at.since(next.at) {
-            (*first, *next) = (*next, sample);
+            *first = *next;
+            *next = sample;
         }
         let window = sample.at.since(first.at);
         if RATE_WINDOW <= window {

@@ -71,7 +71,8 @@ impl GroupReport {
                 similar,
             });
         }
-        let (query, silent_brokers) = (query.clone(), all.silent_brokers.clone());
+        let query = query.clone();
+        let silent_brokers = all.silent_brokers.clone();
         let mut view = with_groups(
             GroupsView {
                 query,
@@ -151,7 +152,8 @@ pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> Group
             .filter(|group| group.standing() == standing)
             .count()
     };
-    let (in_trouble, not_known) = (count(Standing::InTrouble), count(Standing::NotKnown));
+    let in_trouble = count(Standing::InTrouble);
+    let not_known = count(Standing::NotKnown);
     GroupsView {
         count: groups.len(),
         in_trouble,
@@ -247,7 +249,8 @@ impl Group {
                 progress: Progress::default(),
             })
             .collect();
-        let (mut partitions, mut topics) = (Vec::new(), BTreeSet::new());
+        let mut partitions = Vec::new();
+        let mut topics = BTreeSet::new();
         let committed = self.positions.iter().map(|(id, position)| {
             let Position {
                 commit,
@@ -380,15 +383,13 @@ fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
 /// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the
 /// unread ones fill three quarters of what Kafka keeps, and the group does not catch up.
 fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<u64> {
-    let (
-        range,
-        Progress {
-            lag,
-            is_behind,
-            rates,
-            ..
-        },
-    ) = (position.range?, position.progress);
+    let range = position.range?;
+    let Progress {
+        lag,
+        is_behind,
+        rates,
+        ..
+    } = position.progress;
     let retention = kafka
         .context
         .topic_settings

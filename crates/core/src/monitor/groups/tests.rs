@@ -281,7 +281,8 @@ fn billing(report: &GroupReport) -> &GroupView {
 }
 
 fn sentences(report: &GroupReport) -> String {
-    let (group, now) = (billing(report), report.all.read_wall_ms);
+    let group = billing(report);
+    let now = report.all.read_wall_ms;
     format!(
         "{} {}",
         text::verdict(group, now),
@@ -377,11 +378,14 @@ fn healthy_groups_are_never_accused() {
         ("steady", |_| {}),
         ("commits once a minute", |world| world.commit_every_s = 60),
         ("assigns partitions itself", |world| {
-            (world.state, world.subscribes, world.commit_every_s) = (GroupState::Empty, false, 300);
+            world.state = GroupState::Empty;
+            world.subscribes = false;
+            world.commit_every_s = 300;
         }),
         ("no records", |world| world.writes = [0; 4]),
         ("stops at the markers of transactions", |world| {
-            (world.writes, world.reads) = ([0; 4], [0; 4]);
+            world.writes = [0; 4];
+            world.reads = [0; 4];
             for _ in 0..3 {
                 world.write(2);
                 world.positions = world.ends.last().unwrap().map(|end| end - 1);
@@ -432,7 +436,9 @@ fn group_is_not_accused_after_a_fault_of_others() {
         world.watch(5);
         plant(&mut world);
         world.watch(5);
-        (world.dead, world.ping_ms, world.open_transaction) = (None, [3; 2], None);
+        world.dead = None;
+        world.ping_ms = [3; 2];
+        world.open_transaction = None;
         // The consumers need a moment to notice it.
         world.pass(10);
         let mut reports = vec![world.read()];
@@ -579,7 +585,8 @@ fn outcomes(cases: &[Case], minutes: u64) -> String {
         play(&mut world);
         let report = world.watch(minutes).pop().unwrap();
         let [lag, records, ..] = text::progress_cells(billing(&report).progress, 0);
-        let (standing, alerts) = (billing(&report).standing(), report.alerts(&[].into()));
+        let standing = billing(&report).standing();
+        let alerts = report.alerts(&[].into());
         writeln!(
             told,
             "{name}: {standing:?}, {lag}, {records}, {:?}\n  {}",
@@ -616,13 +623,16 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
             world.stop_consumers();
         }),
         ("commit before the start", |world| {
-            (world.writes, world.reads, world.positions) = ([0; 4], [0; 4], [1000; 4]);
+            world.writes = [0; 4];
+            world.reads = [0; 4];
+            world.positions = [1000; 4];
             world.write(5000);
             world.log_start = 5000;
         }),
         ("commit after the end", |world| {
             quiet_start(world);
-            (world.commit_every_s, world.commits[2]) = (u64::MAX, 900);
+            world.commit_every_s = u64::MAX;
+            world.commits[2] = 900;
         }),
     ];
     expect![[r#"
@@ -644,7 +654,8 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
 #[test]
 fn few_records_count_unless_they_may_be_transactions() {
     fn one_offset_waits(world: &mut World) {
-        (world.writes, world.reads) = ([0; 4], [0; 4]);
+        world.writes = [0; 4];
+        world.reads = [0; 4];
         world.write(1);
     }
     let cases: [Case; 6] = [
@@ -714,7 +725,8 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
         world.split_topic();
         world.members = before.to_vec();
         world.watch(2);
-        (world.members, world.reads) = (vec![(remaining, vec![0, 1])], [150, 150, 0, 0]);
+        world.members = vec![(remaining, vec![0, 1])];
+        world.reads = [150, 150, 0, 0];
     }
     fn reader_ends(world: &mut World) {
         change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 1);
@@ -817,17 +829,21 @@ fn jumps_are_told_after_the_lag_is_gone() {
         world.watch(1);
         world.stop_consumers();
         world.watch(1);
-        (world.positions, world.commits, world.commits_have_epochs) =
-            ([10_000; 4], [10_000; 4], has_epochs);
+        world.positions = [10_000; 4];
+        world.commits = [10_000; 4];
+        world.commits_have_epochs = has_epochs;
         world.read();
-        (world.state, world.reads, world.commits_have_epochs) =
-            (GroupState::Stable, [150; 4], true);
+        world.state = GroupState::Stable;
+        world.reads = [150; 4];
+        world.commits_have_epochs = true;
     }
     let cases: [Case; 5] = [
         ("deleted under a slow consumer", |world| {
             world.reads = [10; 4];
             world.watch(4);
-            (world.log_start, world.positions, world.reads) = (20_000, [20_000; 4], [150; 4]);
+            world.log_start = 20_000;
+            world.positions = [20_000; 4];
+            world.reads = [150; 4];
         }),
         ("set forward", |world| set_offsets(world, false)),
         ("a consumer ran between two readings", |world| {
@@ -835,7 +851,8 @@ fn jumps_are_told_after_the_lag_is_gone() {
         }),
         ("set back", |world| {
             world.watch(1);
-            (world.positions, world.commits) = ([5000; 4], [5000; 4]);
+            world.positions = [5000; 4];
+            world.commits = [5000; 4];
             world.read();
         }),
         ("deleted unread", |world| {
@@ -843,7 +860,8 @@ fn jumps_are_told_after_the_lag_is_gone() {
             world.watch(1);
             world.log_start = 4000;
             world.read();
-            (world.positions, world.reads) = ([4000; 4], [150; 4]);
+            world.positions = [4000; 4];
+            world.reads = [150; 4];
         }),
     ];
     expect![[r#"
@@ -869,7 +887,8 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
         world.watch(1);
         let mut reports = Vec::new();
         for (number, pause_s) in (3..).zip(pauses_s) {
-            (world.members, world.reads) = (vec![(number, vec![0, 1, 2, 3])], [0; 4]);
+            world.members = vec![(number, vec![0, 1, 2, 3])];
+            world.reads = [0; 4];
             for (state, seconds) in [(GroupState::Stable, 20), (GroupState::Empty, pause_s)] {
                 world.state = state;
                 for _ in 0..seconds / 10 {
@@ -885,7 +904,9 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
                 .all(|report| sentences(report).contains("keep restarting")),
             "{pauses_s:?}"
         );
-        (world.state, world.members[0].0, world.reads) = (GroupState::Stable, 99, [150; 4]);
+        world.state = GroupState::Stable;
+        world.members[0].0 = 99;
+        world.reads = [150; 4];
         assert_eq!(named_causes(&world.watch(3)), [LagCause::CatchingUp]);
     }
 }

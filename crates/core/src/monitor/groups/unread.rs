@@ -49,10 +49,12 @@ impl UnreadEvidence {
         // The end is read after the last stable offset, so a difference within one reading proves
         // nothing.
         if before.is_some_and(|before| range.last_stable < before.end) {
-            (self.has_seen_transaction, self.reads_to_end) = (true, false);
+            self.has_seen_transaction = true;
+            self.reads_to_end = false;
         }
         if committed == range.end && range.last_stable == range.end && range.start < range.end {
-            (self.reads_to_end, self.short_commits) = (true, 0);
+            self.reads_to_end = true;
+            self.short_commits = 0;
         } else if has_moved && range.offsets_after(committed) == 1 {
             (self.reads_to_end, self.short_commits) = (false, self.short_commits.saturating_add(1));
         }

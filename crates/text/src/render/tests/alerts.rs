@@ -210,7 +210,8 @@ fn title_names_a_reassignment_that_waits_for_the_broker() {
 #[test]
 fn alert_about_a_low_throttle_says_how_to_raise_it() {
     let takes = Some(Duration::from_hours(24 * 365 * 20));
-    let (partitions, brokers) = (orders([0]), [BrokerId(1), BrokerId(4)].into());
+    let partitions = orders([0]);
+    let brokers = [BrokerId(1), BrokerId(4)].into();
     let copies = ThrottledCopies {
         partitions,
         brokers,

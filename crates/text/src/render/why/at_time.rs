@@ -125,7 +125,8 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
             .map_while(|same_level| same_level)
             .last()
             .unwrap_or(sent_at);
-        let (level, sent_at) = (level_name(alert.level), utc_text(sent_at));
+        let level = level_name(alert.level);
+        let sent_at = utc_text(sent_at);
         reply.add_cited(
             index,
             format!("{level} at {sent_at} UTC, {end}: {}", escape(&alert.title)),
@@ -348,7 +349,8 @@ fn explain_still_held(
             } else {
                 sentences::inaction(why, names).plain()
             };
-            let (from, to) = (utc_text(from), utc_text(record.wall_ms));
+            let from = utc_text(from);
+            let to = utc_text(record.wall_ms);
             reply.add_cited(
                 *index,
                 format!("  Tanist did not act{incident} from {from} to {to}: {why}"),

@@ -376,7 +376,8 @@ fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> 
             .map(|(part, one, other)| format!("{part} {one} against {other}"))
             .collect::<Vec<_>>()
             .join(", ");
-        let (one, other) = (one.weighted_permille, other.weighted_permille);
+        let one = one.weighted_permille;
+        let other = other.weighted_permille;
         return format!(
             "{better} has a better score than {worse}: {one} against {other} ({differ}; lower is \
              better)"

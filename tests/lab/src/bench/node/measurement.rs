@@ -81,14 +81,12 @@ impl fmt::Display for NodeMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.key)?;
         for node in &self.nodes {
-            let (cpu, role) = (
-                self.cpu_permille(node),
-                if node.trio_role == TrioRole::Leader {
-                    " (leads)"
-                } else {
-                    ""
-                },
-            );
+            let cpu = self.cpu_permille(node);
+            let role = if node.trio_role == TrioRole::Leader {
+                " (leads)"
+            } else {
+                ""
+            };
             let busiest = node.requests.iter().max_by_key(|requests| requests.total);
             let (target, rate) = busiest.map_or(("any broker", 0), |requests| {
                 (requests.target.as_str(), self.rate_centi(requests))

@@ -122,8 +122,10 @@ async fn watch_nodes(
             .collect::<Result<BTreeMap<_, _>, LabError>>()
     };
     let began = clock::now();
-    let (first, cpu_before) = (request_counts(cluster), times()?);
-    let (mut last, mut most) = (first.clone(), RequestCounts::new());
+    let first = request_counts(cluster);
+    let cpu_before = times()?;
+    let mut last = first.clone();
+    let mut most = RequestCounts::new();
     let mut due = began + SAMPLE_INTERVAL;
     while due <= began + watch {
         time::sleep_until(due.into()).await;
@@ -136,7 +138,8 @@ async fn watch_nodes(
         last = now;
         due += SAMPLE_INTERVAL;
     }
-    let (watched, cpu_after) = (began.elapsed(), times()?);
+    let watched = began.elapsed();
+    let cpu_after = times()?;
     let mut nodes = Vec::new();
     for (id, pid) in &pids {
         let requests = last

@@ -47,10 +47,8 @@ impl Cluster {
         };
         let (own, fixture): (Vec<&str>, Vec<&str>) = text.lines().partition(is_own);
         let (snapshot, policy) = parse(&fixture.join("\n"));
-        let (readings, maintenance) = (
-            Readings::default(),
-            snapshot.constraints.maintenance.clone(),
-        );
+        let readings = Readings::default();
+        let maintenance = snapshot.constraints.maintenance.clone();
         let work = PlannedWork {
             maintenance,
             ..PlannedWork::default()
@@ -86,7 +84,8 @@ impl Cluster {
                 .collect()
         };
         let topics: Vec<TopicId> = cluster.topology().topics.keys().copied().collect();
-        let (defaults, own) = (settings("setting"), settings("own"));
+        let defaults = settings("setting");
+        let own = settings("own");
         let own_of = |topic: TopicId| {
             if topic == topic_id(1) {
                 own.clone()
@@ -135,7 +134,9 @@ impl Cluster {
 
     fn set_topology(&mut self, topology: Topology) {
         self.readings.topology = None;
-        let (topology, sources, sent_at) = (Arc::new(topology), BTreeSet::new(), Timestamp(1));
+        let topology = Arc::new(topology);
+        let sources = BTreeSet::new();
+        let sent_at = Timestamp(1);
         let mut fresh = Readings::default();
         fresh.note_topology(&TopologyReading {
             topology,
@@ -183,7 +184,8 @@ impl Cluster {
 
     /// Sets a setting of topic t1, as if the readings were new.
     pub(super) fn set_own(&mut self, name: &str, value: &str) {
-        let (name, value) = (name.to_owned(), value.to_owned());
+        let name = name.to_owned();
+        let value = value.to_owned();
         for settings in [
             &mut self.readings.own_topic_settings,
             &mut self.readings.topic_settings,
@@ -243,14 +245,15 @@ impl Cluster {
                         .leader
                         .filter(|leader| change.to.contains(leader))
                         .or(change.to.first().copied());
-                    (found.replicas, found.reassigning) = (change.to.clone(), false);
+                    found.replicas = change.to.clone();
+                    found.reassigning = false;
                 }
             }
             ChangeStep::MoveLeaders { partitions } => {
                 for change in partitions {
                     let found = topology.partitions.get_mut(&change.partition).unwrap();
-                    (found.replicas, found.leader) =
-                        (change.to.clone(), change.to.first().copied());
+                    found.replicas = change.to.clone();
+                    found.leader = change.to.first().copied();
                 }
             }
             ChangeStep::AddPartitions {

@@ -17,7 +17,8 @@ const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","comment":""}"#
 /// Returns a question with two statements for the plan (S1, S2), a neutral one (S3) and one against
 /// it (S4).
 fn fixture() -> ReviewBrief {
-    let (failed, candidate) = (BrokerId(101), BrokerId(102));
+    let failed = BrokerId(101);
+    let candidate = BrokerId(102);
     ReviewBrief {
         changes: vec![PlannedChange::ReplaceLeader {
             from: failed,
