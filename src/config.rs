@@ -132,7 +132,7 @@ fn names_file(setting: &str) -> bool {
 
 fn read_file(file: &Path) -> Result<String, ConfigError> {
     let text = match std::fs::metadata(file) {
-        Ok(metadata) if FILE_BYTES_MAX < metadata.len() => {
+        Ok(metadata) if metadata.len() > FILE_BYTES_MAX => {
             Err("too large for a settings file (limit 1 MiB): check the path".to_owned())
         }
         _ => std::fs::read_to_string(file)

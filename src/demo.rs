@@ -206,7 +206,7 @@ impl Browser {
 
     fn show(&mut self, demo: &Demo) {
         let now = clock::now();
-        if VIEW_INTERVAL <= now.saturating_duration_since(self.shown_at) {
+        if now.saturating_duration_since(self.shown_at) >= VIEW_INTERVAL {
             self.shown_at = now;
             self.view.send_replace(Arc::new(demo.view()));
         }

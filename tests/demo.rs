@@ -440,7 +440,7 @@ fn commands_of_the_readme_work() {
     std::os::unix::fs::symlink(scenarios, folder.path().join("simulations"))
         .expect("can create a link");
     let commands = readme_commands();
-    assert!(20 < commands.len(), "{commands:?}");
+    assert!(commands.len() > 20, "{commands:?}");
     for (command, shown) in commands {
         let words: Vec<&str> = command.split_whitespace().collect();
         let more = match words[..] {

@@ -294,7 +294,7 @@ impl BrokerFault {
 
 impl FaultHistory {
     pub(crate) fn is_active(&self, key: Option<BrokerId>) -> bool {
-        self.active.get(&key).is_some_and(|count| 0 < *count)
+        self.active.get(&key).is_some_and(|count| *count > 0)
     }
 
     /// Returns whether the broker and Kafka as a whole have had no fault for this long.

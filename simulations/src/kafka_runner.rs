@@ -194,7 +194,7 @@ impl KafkaRunner {
         let now = context.now();
         for (_, late) in self
             .waiting
-            .extract_if(.., |_, call| call.deadline <= now)
+            .extract_if(.., |_, call| now >= call.deadline)
             .collect::<Vec<_>>()
         {
             // Other calls may still get an answer on this connection.

@@ -345,7 +345,7 @@ mod tests {
         assert_eq!(needed, always);
         // The session of 9 s, and what is left of the 30 s after the broker has returned.
         assert!(
-            Duration::from_secs(20) < needed.acks_all_unavailable.longest
+            needed.acks_all_unavailable.longest > Duration::from_secs(20)
                 && needed.acks_all_unavailable.ongoing == 0,
             "{needed:?}"
         );

@@ -161,8 +161,8 @@ fn consumers_do_not_change_the_run() {
     let (alone, without, _) = play(false);
     let (beside, with, whole) = play(true);
     assert_eq!(alone, beside);
-    assert!(0 < with.lost_acks_one, "records that only b1 had");
-    assert!(100 < with.reads && whole, "{with:?}");
+    assert!(with.lost_acks_one > 0, "records that only b1 had");
+    assert!(with.reads > 100 && whole, "{with:?}");
     assert_eq!(
         Statistics {
             reads: with.reads,

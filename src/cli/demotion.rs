@@ -75,7 +75,7 @@ pub(super) async fn await_maintenance(
             .brokers
             .iter()
             .filter(|broker| brokers.contains(&broker.id));
-        status.mode != Mode::Observe && chosen.any(|broker| 0 < broker.partitions_led)
+        status.mode != Mode::Observe && chosen.any(|broker| broker.partitions_led > 0)
     };
     let mut status = await_leaders(node).await?;
     for _ in 0..METADATA_POLLS_MAX {

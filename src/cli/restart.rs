@@ -320,7 +320,7 @@ impl ProgressLines {
     fn show_wait(&mut self, wait: Option<String>, out: &mut impl Write) -> std::io::Result<()> {
         if let Some(text) = &wait
             && wait != self.wait
-            && WAIT_SHOWN_AFTER <= elapsed(self.last_line_at)
+            && elapsed(self.last_line_at) >= WAIT_SHOWN_AFTER
         {
             self.write(text, out)?;
             self.wait = wait;

@@ -246,7 +246,7 @@ async fn next_turn(
             shown_bytes = text.len();
         }
         if !matches!(turn, ModelTurn::Writing(_)) {
-            out.write_all(if 0 < shown_bytes { b"\n" } else { b"" })?;
+            out.write_all(if shown_bytes > 0 { b"\n" } else { b"" })?;
             return Ok(turn);
         }
     }

@@ -124,7 +124,7 @@ impl CallArguments {
             self.controller_command
                 .as_deref()
                 .map(|command| format!(" --controller-command {}", shell_word(command))),
-            (1 < self.at_once).then(|| format!(" --at-once {}", self.at_once)),
+            (self.at_once > 1).then(|| format!(" --at-once {}", self.at_once)),
             (timeout != TIMEOUT_DEFAULT).then(|| format!(" --timeout {}", shell_word(&timeout))),
             self.accept_interruption
                 .then(|| " --accept-interruption".to_owned()),

@@ -16,7 +16,7 @@ pub fn stdout_style() -> Style {
     }
     let width = comfy_table::Table::new()
         .width()
-        .filter(|width| 0 < *width)
+        .filter(|width| *width > 0)
         .unwrap_or(DEFAULT_WIDTH_COLUMNS);
     // See no-color.org: an empty value does not count.
     let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -42,5 +42,5 @@ pub fn stdout_lines() -> Option<u16> {
         .is_terminal()
         .then(|| rustix::termios::tcgetwinsize(&stdout))?
         .ok()?;
-    Some(size.ws_row).filter(|lines| 0 < *lines)
+    Some(size.ws_row).filter(|lines| *lines > 0)
 }

@@ -275,7 +275,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         .filter(|one| one.fault.is_some())
         .map(|one| one.id)
         .collect();
-    if 1 < broken.len() && 0 < cluster.refusing {
+    if broken.len() > 1 && cluster.refusing > 0 {
         let more = "Kafka needs two replicas in sync for each write, so a failover cannot always help: \
                     repair a broker.";
         return (

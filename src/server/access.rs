@@ -241,7 +241,7 @@ impl Access {
         let count = own().count();
         let oldest = own().next();
         if let Some(oldest) = oldest
-            && SESSIONS_PER_PERSON_MAX <= count
+            && count >= SESSIONS_PER_PERSON_MAX
         {
             sessions.remove(oldest);
         }

@@ -90,7 +90,7 @@ fn read_request(
     visitor: Visitor,
 ) -> serde_json::Result<Result<OperatorRequest, RequestRefusal>> {
     // A newer program may send a body that this node cannot read.
-    if OPERATOR_VERSION < serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(json)?.version {
+    if serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(json)?.version > OPERATOR_VERSION {
         return Ok(Err(RequestRefusal::UnsupportedVersion {
             newest_supported: OPERATOR_VERSION,
         }));

@@ -263,7 +263,7 @@ pub(super) async fn with_whole_body(
         let mut whole = Vec::new();
         while let Some(part) = body.frame().await {
             whole.extend_from_slice(&part.ok()?.into_data().unwrap_or_default());
-            if bytes_max < whole.len() {
+            if whole.len() > bytes_max {
                 return Some(Err(StatusCode::PAYLOAD_TOO_LARGE));
             }
         }

@@ -477,7 +477,7 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
     )
     .await;
     assert!(
-        !turn.text().is_empty() && 0 < updates,
+        !turn.text().is_empty() && updates > 0,
         "{turn:?} after {updates} updates"
     );
 }

@@ -94,7 +94,7 @@ impl Watch {
         };
         let times: Vec<_> = self.observations.iter().filter_map(answered_at).collect();
         assert!(
-            2 <= times.len(),
+            times.len() >= 2,
             "broker {broker} was pinged {} times",
             times.len()
         );

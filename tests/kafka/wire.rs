@@ -451,7 +451,7 @@ async fn log_dirs_contain_replica_sizes(kafka: &KafkaConnections) {
         .flat_map(|dir| &dir.replicas)
         .find(|replica| replica.partition == at(0))
         .unwrap();
-    assert!(0 < replica.size_bytes);
+    assert!(replica.size_bytes > 0);
 }
 
 async fn reorder_and_election_move_the_leader(kafka: &KafkaConnections) {
@@ -644,7 +644,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
     let took = started_at.elapsed();
     println!("copying 5.4 MB with a limit of 1 MB/s took {took:?}");
     assert!(
-        Duration::from_secs(2) < took,
+        took > Duration::from_secs(2),
         "the throttle had no effect: {took:?}"
     );
     throttle(kafka, None).await;
@@ -688,7 +688,7 @@ async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConn
         }
     }
     println!("read {records} records and {control} control batches of the metadata log");
-    assert!(20 < records && 0 < control);
+    assert!(records > 20 && control > 0);
 }
 
 async fn killed_broker_is_noticed_at_once(cluster: &Cluster, kafka: &KafkaConnections) {
@@ -722,7 +722,7 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
     let shared = topic
         .partitions
         .iter()
-        .filter(|partition| partition.isr.contains(&3) && 1 < partition.isr.len());
+        .filter(|partition| partition.isr.contains(&3) && partition.isr.len() > 1);
     let orders: Vec<Order> = shared
         .flat_map(|partition| {
             let left: Vec<i32> = partition

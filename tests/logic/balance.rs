@@ -121,7 +121,7 @@ fn plans_are_close_to_the_best_possible_ones() {
     assert!(
         fullest_percents
             .iter()
-            .filter(|percent| 112 < **percent)
+            .filter(|percent| **percent > 112)
             .count()
             <= fullest_percents.len() / 10,
         "{fullest_percents:?}"

@@ -45,7 +45,7 @@ fn page_is_complete_and_up_to_date() {
     let rows = read_page();
     let bugs: Vec<InjectedBug> = rows.iter().map(|row| row.bug).collect();
     assert_eq!(bugs, InjectedBug::ALL);
-    assert!(25 <= bugs.len());
+    assert!(bugs.len() >= 25);
     // `make bless` updates descriptions. `make injected-bugs` finds out again which check detects
     // which bug.
     expect_file!["../../docs/injected-bugs.md"].assert_eq(&render_page(&rows));

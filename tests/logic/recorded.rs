@@ -81,7 +81,7 @@ fn recorded_decisions_give_the_same_result() {
         FindingKind::ClientListenerUnreachable,
     ];
     assert!(wanted.iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
-    assert!(3 <= acted, "too few decisions started a plan: {acted}");
+    assert!(acted >= 3, "too few decisions started a plan: {acted}");
 }
 
 #[test]

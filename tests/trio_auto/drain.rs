@@ -197,7 +197,7 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
         topic
             .partitions
             .iter()
-            .any(|partition| 3 < partition.replicas.len())
+            .any(|partition| partition.replicas.len() > 3)
             .then_some(())
     })
     .await;
@@ -225,7 +225,7 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
     let (leader, follower) = leader_and_follower(testbed).await;
     let back = start(testbed, leader, &["return", "b1"]).await;
     until("Kafka to copy the first batch", async || {
-        (0 < partitions_on_victim(testbed, loaded).await).then_some(())
+        (partitions_on_victim(testbed, loaded).await > 0).then_some(())
     })
     .await;
     // Without a pause, the second batch would follow within milliseconds.

@@ -150,7 +150,7 @@ impl OngoingFault {
                 self.at.elapsed(),
                 status.brokers
             );
-            (CUT_FOR <= self.at.elapsed()).then_some(())
+            (self.at.elapsed() >= CUT_FOR).then_some(())
         })
         .await;
     }

@@ -77,7 +77,7 @@ pub(crate) async fn producers_stop(testbed: &Testbed) {
     sleep(LASTS).await;
     loaded.load = testbed.load(&loaded.topic);
     until("the load to start", async || {
-        (100 < loaded.load.acknowledged_count()).then_some(())
+        (loaded.load.acknowledged_count() > 100).then_some(())
     })
     .await;
     nothing_was_done(testbed, loaded).await;

@@ -50,7 +50,7 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
                 .then(clock::now)
         })
         .await;
-        if 1 < targets.len() {
+        if targets.len() > 1 {
             probe_error_is_reported(testbed).await;
         }
         until("the time in which Tanist must not act", async || {
@@ -58,7 +58,7 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
                 intents(&testbed.records(1, &loaded).await).is_empty(),
                 "Tanist acted although only one node saw the fault"
             );
-            (LONG_ENOUGH < since.elapsed()).then_some(())
+            (since.elapsed() > LONG_ENOUGH).then_some(())
         })
         .await;
         for fault in &faults {

@@ -80,7 +80,7 @@ pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbe
         seen_after < BEFORE_KAFKA,
         "Tanist must see the failures before Kafka acts: {seen_after:?}"
     );
-    assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
+    assert!(took >= BEFORE_KAFKA, "Tanist must not act: {took:?}");
     let is_about_both = |alert: &Notification| alert.title.contains("b1 and b2 are down");
     testbed
         .await_status("an alert", |status| status.alerts.iter().any(is_about_both))

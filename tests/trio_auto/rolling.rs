@@ -197,7 +197,7 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
         };
         let load = testbed.load(&six.create_topic(&plan).await.unwrap());
         until("the load to start", async || {
-            (100 < load.acknowledged_count()).then_some(())
+            (load.acknowledged_count() > 100).then_some(())
         })
         .await;
         // The producer pauses until each partition of the new topic has accepted a record. The

@@ -124,7 +124,7 @@ impl Testbed {
         let steady = self.load(&topic);
         let since = self.status(1).await.unwrap().audit.index.0;
         until("the load to start", async || {
-            (100 < steady.acknowledged_count()).then_some(())
+            (steady.acknowledged_count() > 100).then_some(())
         })
         .await;
         LoadedTopic {
@@ -211,7 +211,7 @@ impl Testbed {
             report.worst_produce_gap(),
             report.worst_consume_gap()
         );
-        assert!(100 < report.acknowledged.len(), "the load was too small");
+        assert!(report.acknowledged.len() > 100, "the load was too small");
         let read = final_read(&self.cluster, name, &report.acknowledged)
             .await
             .unwrap();

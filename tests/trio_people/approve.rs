@@ -150,7 +150,7 @@ fn expired_and_superseded_plans_do_not_run() {
         let expired_after = fault.elapsed();
         println!("pending after {pending_after:?}, expired after {expired_after:?}");
         assert!(
-            Duration::from_secs(5) <= expired_after,
+            expired_after >= Duration::from_secs(5),
             "the plan has expired too early"
         );
         println!(

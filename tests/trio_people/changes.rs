@@ -58,7 +58,7 @@ const CHANGES: [(&str, &str, Effect); 9] = [
     (
         "balance --leaders",
         "spread the leaders evenly over the brokers",
-        |_, now| 1 < now.leaders().len(),
+        |_, now| now.leaders().len() > 1,
     ),
     ("undo LAST", "roll back LAST", is_restored),
     (

@@ -182,7 +182,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
         match fault {
             "consumers-stop" => running = None,
             "members-restart" if member == 2 && tick.is_multiple_of(80) => running = join(),
-            "consumers-crash" if 150 <= tick % 350 => running = None,
+            "consumers-crash" if tick % 350 >= 150 => running = None,
             "consumers-crash" if running.is_none() => running = join(),
             _ => {}
         }

@@ -70,7 +70,7 @@ fn last_node_does_not_act_and_says_why() {
         let fault = testbed.kill_victim();
         let took = testbed.recovered(&topic, fault).await;
         println!("two of three dead: acks=all after {took:?}");
-        assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
+        assert!(took >= BEFORE_KAFKA, "Tanist must not act: {took:?}");
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
         assert!(
             before

@@ -128,7 +128,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
         let took = testbed.recovered(&topic, fault).await;
         println!("observe: acks=all after {took:?}");
         assert!(
-            BEFORE_KAFKA <= took,
+            took >= BEFORE_KAFKA,
             "leadership moved before Kafka could fence the broker: {took:?}"
         );
         let after = testbed.cluster.topic(&topic.name).await.unwrap();

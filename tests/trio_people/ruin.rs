@@ -174,7 +174,7 @@ fn tanist_reports_a_wrong_cluster_and_decides_nothing() {
         let before = testbed.cluster.topic(&topic.name).await.unwrap();
         let fault = testbed.freeze_victim();
         let took = testbed.recovered(&topic, fault).await;
-        assert!(BEFORE_KAFKA <= took, "Tanist must not act: {took:?}");
+        assert!(took >= BEFORE_KAFKA, "Tanist must not act: {took:?}");
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
         assert!(
             before

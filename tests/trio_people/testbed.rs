@@ -105,7 +105,7 @@ impl Testbed {
             *number += 1;
             *number
         };
-        if 1 < number {
+        if number > 1 {
             self.cluster
                 .delete_topic(&format!("people-{}", number - 1))
                 .await
@@ -127,7 +127,7 @@ impl Testbed {
         })
         .unwrap();
         until("the load to start", PATIENCE, async || {
-            (FLOWING <= load.acknowledged_count()).then_some(())
+            (load.acknowledged_count() >= FLOWING).then_some(())
         })
         .await;
         *self.load.lock().unwrap_or_else(PoisonError::into_inner) =

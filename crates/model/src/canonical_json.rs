@@ -73,7 +73,7 @@ pub fn to_canonical_bytes<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, C
 fn check_tree(value: &Value, depth: usize) -> Result<(), CanonicalError> {
     match value {
         Value::Number(number) if !number.is_u64() && !number.is_i64() => Err(CanonicalError::Float),
-        Value::Array(_) | Value::Object(_) if DEPTH_MAX <= depth => Err(CanonicalError::TooDeep),
+        Value::Array(_) | Value::Object(_) if depth >= DEPTH_MAX => Err(CanonicalError::TooDeep),
         Value::Array(items) => items
             .iter()
             .try_for_each(|item| check_tree(item, depth + 1)),
@@ -126,7 +126,7 @@ fn check_depth(bytes: &[u8]) -> Result<(), CanonicalError> {
             (false, b'}' | b']') => depth = depth.saturating_sub(1),
             (true | false, _) => {}
         }
-        if DEPTH_MAX < depth {
+        if depth > DEPTH_MAX {
             return Err(CanonicalError::TooDeep);
         }
     }

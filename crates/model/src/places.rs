@@ -40,7 +40,7 @@ impl<C> Places<C> {
         let own = self.machines.entry(machine(address)).or_default();
         own.push_back((self.next_number, connection));
         self.next_number = self.next_number.wrapping_add(1);
-        if self.per_machine_max < own.len() {
+        if own.len() > self.per_machine_max {
             return own.pop_front().map(|(_, closed)| closed);
         }
         if self.machines.values().map(VecDeque::len).sum::<usize>() <= self.all_max {

@@ -229,7 +229,7 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
         return Interpretation::of(Meaning::NotUnderstood, focus);
     };
     if let GuessedMeaning::Command(best) = &first.meaning
-        && (mood != Mood::Order || CLEAR_SIMILARITY <= first.similarity)
+        && (mood != Mood::Order || first.similarity >= CLEAR_SIMILARITY)
         && !requests_change(best)
     {
         let close = rest

@@ -124,7 +124,7 @@ impl Checks {
         // A node must have run for as long to know about it.
         let trio_since = scene.fault_history.trio_changed_at;
         let is_late =
-            |since: &Timestamp, most: Duration| most < now.since((*since).max(trio_since));
+            |since: &Timestamp, most: Duration| now.since((*since).max(trio_since)) > most;
         let alerts = &self.alerts;
         let late = alerts
             .offline_since

@@ -243,7 +243,7 @@ impl Checks {
         let allowed = match &decision.ruling {
             // The check for invariant 11 covers observe mode.
             Some(GuardRuling::Allowed) => {
-                !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for
+                !matches!(self.mode(scene), Mode::Approve) || have > 0 || asked_for
             }
             Some(GuardRuling::NeedsApproval {
                 approvals_needed: people,
@@ -293,7 +293,7 @@ impl Checks {
                         ..
                     }
                 );
-                Risk::Reversible < plan.risk && !takes_back_own_step
+                plan.risk > Risk::Reversible && !takes_back_own_step
             }
             Some(ReviewOutcome::Proceed(_)) | None => false,
         };
@@ -322,7 +322,7 @@ impl Checks {
                 "an intent is decided while automation is paused".to_owned(),
             )?;
         }
-        if scene.policy.limits.topology_age_max < snapshot.topology_age {
+        if snapshot.topology_age > scene.policy.limits.topology_age_max {
             let what = format!("acts on a topology that is {:?} old", snapshot.topology_age);
             scene.fail("S4", node, what)?;
         }
@@ -356,7 +356,7 @@ impl Checks {
         // If all nodes have been healthy for long enough, each vote must match a report that its
         // node really sent.
         if scene.machines.values().all(super::Machine::is_healthy)
-            && VOTE_AGE_MAX <= scene.now.since(scene.fault_history.trio_changed_at)
+            && scene.now.since(scene.fault_history.trio_changed_at) >= VOTE_AGE_MAX
         {
             let recent = |node: &NodeId| {
                 self.failure_reports
@@ -412,7 +412,7 @@ impl Checks {
                 .values()
                 .filter_map(|received| received.report.brokers.get(id));
             let is_long_gone = |observation: &&BrokerObservation| {
-                IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX
+                observation.unchanged_for + VOTE_AGE_MAX >= IGNORE_FENCED_AFTER
             };
             let is_replaced = snapshot
                 .outage(*id)
@@ -422,13 +422,14 @@ impl Checks {
                     .get(id)
                     .is_some_and(|load| load.partitions_led == 0);
             (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
-                && 2 <= observations
+                && observations
                     .filter(|observation| observation.reachability.is_unreachable())
                     .filter(is_long_gone)
                     .count()
+                    >= 2
         };
         let unreachable: Vec<_> = ids
-            .filter(|id| 2 <= failure_votes(scene, snapshot, **id, None) && !gone(id))
+            .filter(|id| failure_votes(scene, snapshot, **id, None) >= 2 && !gone(id))
             .collect();
         let rack = |id: &&BrokerId| {
             snapshot
@@ -471,7 +472,7 @@ impl Checks {
             .get(&node)
             .map(|machine| machine.clock.wall_ms(now))
             .unwrap_or_default();
-        if COMMIT_TIME_MAX < Duration::from_millis(wall_ms.saturating_sub(record.wall_ms)) {
+        if Duration::from_millis(wall_ms.saturating_sub(record.wall_ms)) > COMMIT_TIME_MAX {
             return Ok(());
         }
         let is_healthy = faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX)

@@ -210,12 +210,12 @@ impl Checks {
         }
         self.count_check("6");
         for (at, since) in &scene.fault_history.pause_files {
-            let known = PAUSE_FILE_DELAY_MAX <= scene.now.since(*since);
+            let known = scene.now.since(*since) >= PAUSE_FILE_DELAY_MAX;
             let has_received = *at == node
                 || (scene.net.is_healthy(*at, node)
                     && scene.machines.get(at).is_some_and(Machine::is_healthy)
-                    && PAUSE_FILE_DELAY_MAX
-                        <= scene.now.since(scene.fault_history.trio_changed_at));
+                    && scene.now.since(scene.fault_history.trio_changed_at)
+                        >= PAUSE_FILE_DELAY_MAX);
             if known && has_received {
                 scene.fail(
                     "6",
@@ -317,7 +317,7 @@ impl Checks {
         };
         let again = self.sent_writes.iter().any(|write| same(&write));
         self.sent_writes.push_back(written);
-        while SENT_WRITES_MAX < self.sent_writes.len() {
+        while self.sent_writes.len() > SENT_WRITES_MAX {
             self.sent_writes.pop_front();
         }
         if again {

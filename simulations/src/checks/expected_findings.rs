@@ -107,7 +107,7 @@ impl TrioLocalHealth {
     }
 
     pub(crate) fn quorum_votes(self) -> bool {
-        2 <= self.voting
+        self.voting >= 2
     }
 
     /// Returns whether all nodes vote. Otherwise a failure that only one node sees may not be

@@ -112,7 +112,7 @@ impl Checks {
         }
         self.fast_failovers.costly.insert(late.call);
         self.fast_failovers.replicas_due.insert(partition, had);
-        if UNAVOIDABLE_LOSSES_MAX < self.unavoidable_losses() {
+        if self.unavoidable_losses() > UNAVOIDABLE_LOSSES_MAX {
             return scene.fail(
                 "S10",
                 None,

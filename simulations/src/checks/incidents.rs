@@ -375,7 +375,7 @@ impl Checks {
         *count = count.saturating_add(1);
         let count = *count;
         let most = most.saturating_mul(faults);
-        if most < count {
+        if count > most {
             return scene.fail(
                 "L6",
                 None,

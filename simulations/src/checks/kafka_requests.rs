@@ -166,7 +166,7 @@ impl Checks {
                 && others.all(|broker| {
                     truth
                         .reading_metadata_for(*broker)
-                        .is_some_and(|reads| data_age_max <= reads)
+                        .is_some_and(|reads| reads >= data_age_max)
                         && faults.is_quiet_for(*broker, now, data_age_max)
                 })
         };

@@ -167,7 +167,7 @@ impl Checks {
                 ),
             ]);
             if let Some((what, count, most)) =
-                sizes.into_iter().find(|(_, count, most)| most < count)
+                sizes.into_iter().find(|(_, count, most)| count > most)
             {
                 return scene.fail(
                     "S8",
@@ -205,7 +205,7 @@ impl Checks {
         let now = scene.now;
         let (healthy, leaders) = if scene.is_trio_healthy() {
             // A shortcut, because this runs after every event.
-            (2 <= scene.machines.len(), self.leading.len())
+            (scene.machines.len() >= 2, self.leading.len())
         } else {
             let core = scene.reachable_nodes();
             (
@@ -217,10 +217,10 @@ impl Checks {
         health.healthy_since = healthy.then_some(health.healthy_since.unwrap_or(now));
         health.leaderless_since = (leaders == 0).then_some(health.leaderless_since.unwrap_or(now));
         health.led_twice_since =
-            (healthy && 1 < leaders).then_some(health.led_twice_since.unwrap_or(now));
+            (healthy && leaders > 1).then_some(health.led_twice_since.unwrap_or(now));
         if health
             .led_twice_since
-            .is_some_and(|since| TWO_LEADERS_MAX < now.since(since))
+            .is_some_and(|since| now.since(since) > TWO_LEADERS_MAX)
         {
             scene.fail(
                 "S1",
@@ -232,7 +232,7 @@ impl Checks {
             (health.healthy_since, health.leaderless_since)
         {
             self.count_check("L1");
-            if ELECTION_TIME_MAX < now.since(healthy_since.max(leaderless_since)) {
+            if now.since(healthy_since.max(leaderless_since)) > ELECTION_TIME_MAX {
                 return scene.fail(
                     "L1",
                     None,
@@ -334,7 +334,7 @@ impl Scene<'_> {
     fn is_quorum_healthy(&self, core: &[NodeId]) -> bool {
         let is_healthy = |id: &NodeId| self.machines.get(id).is_some_and(Machine::is_healthy);
         let reaches = |from: &NodeId, to: &NodeId| from == to || self.net.is_healthy(*from, *to);
-        2 <= core.len()
+        core.len() >= 2
             && core.iter().all(is_healthy)
             && core
                 .iter()

@@ -100,7 +100,7 @@ fn written_records_are_read() {
     cluster.run(20);
     assert!(Offset(300) < cluster.read_to(), "{}", cluster.read_to());
     assert!(
-        30 < cluster.readers.fetches(),
+        cluster.readers.fetches() > 30,
         "{}",
         cluster.readers.fetches()
     );
@@ -133,7 +133,7 @@ fn consumers_follow_new_leaders_without_losses() {
             cluster.run(30);
             let read = cluster.read_to().0 - before;
             assert!(
-                200 < read,
+                read > 200,
                 "{version:?}: {read} records were read after {fault}"
             );
         }

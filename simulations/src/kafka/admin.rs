@@ -88,7 +88,7 @@ impl Kafka {
     }
 
     fn retry_forwarding(&mut self, forwarded: Box<ForwardedRequest>) {
-        if forwarded.deadline <= self.now {
+        if self.now >= forwarded.deadline {
             return self.answer(
                 forwarded.socket,
                 Answer::Error(ResponseError::RequestTimedOut),
@@ -181,7 +181,7 @@ impl Kafka {
     }
 
     fn execute_unregistration(&mut self, broker: BrokerId) -> ChangeResult {
-        if RECORDS_PER_REQUEST_MAX <= self.changes_without(broker, IsrRemoval::Unregistered).len() {
+        if self.changes_without(broker, IsrRemoval::Unregistered).len() >= RECORDS_PER_REQUEST_MAX {
             return Err(ResponseError::PolicyViolation);
         }
         self.unregister(broker)
@@ -199,7 +199,7 @@ impl Kafka {
                 .err();
             outcomes.insert(id, outcome);
         }
-        if RECORDS_PER_REQUEST_MAX < changes.len() {
+        if changes.len() > RECORDS_PER_REQUEST_MAX {
             return Err(ResponseError::PolicyViolation);
         }
         let records = changes.len();
@@ -257,7 +257,7 @@ impl Kafka {
         for reassignment in reassignments {
             let outcome = match self.reassign_partition(reassignment, factor_change) {
                 Ok(None) => None,
-                Ok(Some(_)) if RECORDS_PER_REQUEST_MAX <= records => {
+                Ok(Some(_)) if records >= RECORDS_PER_REQUEST_MAX => {
                     Some(ResponseError::UnknownServerError)
                 }
                 Ok(Some((index, change))) => {
@@ -345,7 +345,7 @@ impl Kafka {
 
     /// Returns whether all log directories of the broker are cordoned (KIP-1066).
     pub(super) fn is_cordoned(&self, id: BrokerId) -> bool {
-        Version::V4_3 <= self.version
+        self.version >= Version::V4_3
             && self
                 .brokers
                 .get(&id)

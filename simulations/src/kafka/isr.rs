@@ -34,11 +34,11 @@ impl Partition {
                         || follower.log.common_records(&own.log) < own.log.end())
                     && follower
                         .caught_up_at
-                        .is_none_or(|at| lag_max < now.since(at))
+                        .is_none_or(|at| now.since(at) > lag_max)
             }
             // The broker has not created this replica yet. Its time starts when the leader was
             // elected.
-            None => own.log.end() != 0 && own.caught_up_at.is_none_or(|at| lag_max < now.since(at)),
+            None => own.log.end() != 0 && own.caught_up_at.is_none_or(|at| now.since(at) > lag_max),
         };
         leading
             .isr

@@ -101,7 +101,7 @@ impl Kafka {
             broker.unapplied_metadata.push_back(Arc::clone(&batch));
             if broker.reading_metadata_since.is_some() {
                 self.schedule_apply(id, &batch);
-            } else if UNAPPLIED_BATCHES_MAX < broker.unapplied_metadata.len() {
+            } else if broker.unapplied_metadata.len() > UNAPPLIED_BATCHES_MAX {
                 broker.unapplied_metadata =
                     VecDeque::from([Arc::new(MetadataBatch::merge(&broker.unapplied_metadata))]);
             }

@@ -112,7 +112,7 @@ impl Kafka {
         let offset = replica.log.end();
         replica.log.append(1);
         partition.records.insert((offset, epoch), record);
-        while KEPT_RECORDS_MAX < partition.records.len() {
+        while partition.records.len() > KEPT_RECORDS_MAX {
             partition.records.pop_first();
         }
         Some((offset, epoch))

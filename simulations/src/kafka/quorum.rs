@@ -177,7 +177,7 @@ impl Kafka {
             }
             let change = PartitionChange::new(self, partition).electing(Election::Preferred);
             changes.extend(change.build().map(|state| (index, state)));
-            if ELECTIONS_PER_PASS <= changes.len() {
+            if changes.len() >= ELECTIONS_PER_PASS {
                 break;
             }
         }

@@ -150,7 +150,7 @@ impl Kafka {
             // follower that does not fetch lags.
             let adds_waiting_record = !all
                 && accepts_acks_all
-                && 0 < flow.acks_all_per_s
+                && flow.acks_all_per_s > 0
                 && (hides_a_lag || !replica.has_waiting_records());
             replica.log.append(
                 committed
@@ -174,7 +174,7 @@ impl Kafka {
             };
             replica.high_watermark = replica.log.end();
             partition.forget_replicated(leader);
-            if 0 < committed {
+            if committed > 0 {
                 let Some(log) = partition.replica(leader).map(|replica| replica.log.clone()) else {
                     return;
                 };
@@ -269,7 +269,7 @@ impl Kafka {
         replica
             .leader_state
             .as_ref()
-            .is_some_and(|leading| needed <= leading.isr.len())
+            .is_some_and(|leading| leading.isr.len() >= needed)
     }
 
     pub(super) fn apply_partition_state(

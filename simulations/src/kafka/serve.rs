@@ -334,7 +334,7 @@ impl Kafka {
         {
             return self.wait_for_disk(socket, id);
         }
-        let cordoned = (Version::V4_3 <= self.version).then(|| self.is_cordoned(id));
+        let cordoned = (self.version >= Version::V4_3).then(|| self.is_cordoned(id));
         let mut dirs = LogDirs {
             cordoned,
             replica_bytes: BTreeMap::new(),

@@ -269,7 +269,7 @@ impl Truth<'_> {
     /// Returns whether clients write several records a second to the partition, with acks=all.
     pub fn is_written(&self, id: PartitionId) -> bool {
         self.find(id)
-            .is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)
+            .is_some_and(|partition| partition.write_rate.acks_all_per_s > 1)
     }
 
     pub fn is_operational(&self, id: BrokerId) -> bool {

@@ -154,7 +154,7 @@ fn draw_request(
             ChangeAction::Drain(broker)
         }
         4 | 5 => ChangeAction::Return(drained.take().unwrap_or(broker)),
-        6 if 2 < more => ChangeAction::Demote(broker, Some(DEMOTION)),
+        6 if more > 2 => ChangeAction::Demote(broker, Some(DEMOTION)),
         6 => ChangeAction::Balance(BalanceGoal::Leaders),
         7 => ChangeAction::Balance(BalanceGoal::Replicas),
         8 => ChangeAction::Replicas(more.min(plan.brokers)),

@@ -59,7 +59,7 @@ impl RareSettings {
     pub(super) fn draw(plan: &RandomWorld) -> Self {
         let mut rng = SimRng::for_purpose(plan.seed, "setting-2");
         let has_operator_in_auto = rng.true_with_permille(OPERATOR_IN_MODE_AUTO_PERMILLE);
-        let combined = rng.true_with_permille(COMBINED_PERMILLE) && 3 <= plan.brokers;
+        let combined = rng.true_with_permille(COMBINED_PERMILLE) && plan.brokers >= 3;
         let elr = !rng.true_with_permille(NO_ELR_PERMILLE);
         let mode = match rng.below(1000) {
             0..50 => Mode::Approve,
@@ -168,16 +168,17 @@ mod tests {
             count(|world| world.version == crate::kafka::spec::Version::Next),
             count(|world| world.replication == 2),
             count(|world| world.min_isr == Some(1)),
-            count(|world| 0 < world.writes_acks_one),
+            count(|world| world.writes_acks_one > 0),
         ];
         assert!(
             counts.iter().all(|drawn| (2..80).contains(drawn)),
             "{counts:?}"
         );
         assert!(
-            200 < count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
+            count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
                 && world.mode == Mode::Auto
                 && !world.combined)
+                > 200
         );
     }
 

@@ -43,7 +43,7 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
                 start = end;
             }
         }
-        if size == 1 || RUNS_MAX <= shrunk.runs {
+        if size == 1 || shrunk.runs >= RUNS_MAX {
             return shrunk;
         }
         size = size.div_ceil(2).max(1);

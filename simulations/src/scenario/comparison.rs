@@ -115,7 +115,7 @@ mod tests {
         // Kafka does not notice that clients cannot reach a broker.
         let alone = summary.kafka_alone.leaderless;
         assert!(
-            0 < alone.ongoing && alone.ongoing == alone.partitions,
+            alone.ongoing > 0 && alone.ongoing == alone.partitions,
             "{alone:?}"
         );
         assert_eq!(alone.longest, Duration::from_secs(30));
@@ -208,7 +208,7 @@ mod tests {
         let summary = recorded.compare().expect("a world");
         let with = summary.with_tanist.leaderless.longest;
         let alone = summary.kafka_alone.leaderless.longest;
-        assert!(0 < summary.operator_requests && with < alone, "{summary:?}");
+        assert!(summary.operator_requests > 0 && with < alone, "{summary:?}");
     }
 
     #[test]

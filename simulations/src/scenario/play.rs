@@ -565,7 +565,7 @@ impl Player {
         let mut last = None;
         let mut looked_at_tickets = began;
         while world.now().since(began) < within {
-            if TICKET_INTERVAL <= world.now().since(looked_at_tickets) {
+            if world.now().since(looked_at_tickets) >= TICKET_INTERVAL {
                 looked_at_tickets = world.now();
                 repeat_failed_failback(world);
                 repeat_rejected_return(world);

@@ -294,7 +294,7 @@ fn broker(value: &str) -> Result<BrokerId, String> {
     let id = value
         .strip_prefix('b')
         .and_then(|digits| digits.parse().ok());
-    id.filter(|id| 0 < *id)
+    id.filter(|id| *id > 0)
         .map(BrokerId)
         .ok_or_else(|| "a broker such as b1".to_owned())
 }
@@ -302,7 +302,7 @@ fn broker(value: &str) -> Result<BrokerId, String> {
 fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
     let wanted = || format!("a number from {least} to {most}");
     let number: u64 = value.parse().map_err(|_| wanted())?;
-    let fits = least <= number && number <= most;
+    let fits = number >= least && number <= most;
     T::try_from(number).ok().filter(|_| fits).ok_or_else(wanted)
 }
 

@@ -481,7 +481,7 @@ fn change_text(change: &ClusterChange) -> String {
 
 /// Returns the partitions as `p0,p4`, or their number if there are more than six.
 fn partitions_text(ids: &[PartitionId]) -> String {
-    if 6 < ids.len() {
+    if ids.len() > 6 {
         return format!("{} partitions", ids.len());
     }
     let mut sorted: Vec<i32> = ids.iter().map(|id| id.number).collect();

@@ -244,7 +244,7 @@ impl World {
             truth.is_written(id)
                 && truth
                     .isr(id)
-                    .is_some_and(|isr| 3 <= isr.len() && truth.min_isr(id) <= Some(isr.len()))
+                    .is_some_and(|isr| isr.len() >= 3 && truth.min_isr(id) <= Some(isr.len()))
         };
         let own = || {
             truth.partitions().filter(|id| {
@@ -260,10 +260,10 @@ impl World {
                 .checks
                 .is_disturbed_since(self.now.minus(STEADY_TRAFFIC_AFTER));
         is_undisturbed
-            && STEADY_TRAFFIC_AFTER <= self.now.since(self.fault_history.trio_changed_at)
+            && self.now.since(self.fault_history.trio_changed_at) >= STEADY_TRAFFIC_AFTER
             && truth.partitions().all(is_usual)
-            && 3 <= leaders.len()
-            && 2 <= own().filter(|id| truth.leader(*id) == Some(broker)).count()
+            && leaders.len() >= 3
+            && own().filter(|id| truth.leader(*id) == Some(broker)).count() >= 2
     }
 
     /// Returns the keys of a fault in the fault history: the affected brokers, and `None` if a

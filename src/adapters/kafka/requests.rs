@@ -586,7 +586,7 @@ fn log_dirs_reading(
                 continue;
             };
             replica_bytes.insert(id, size);
-            if 1 < answer.body.len() {
+            if answer.body.len() > 1 {
                 replica_dirs.insert(id, position);
             }
         }

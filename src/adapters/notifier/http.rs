@@ -201,7 +201,7 @@ pub(super) async fn read_secret(path: &Path) -> Result<SecretString, DeliveryErr
         path: path.to_owned(),
         problem,
     };
-    if SECRET_BYTES_MAX < tokio::fs::metadata(path).await.map_err(file)?.len() {
+    if tokio::fs::metadata(path).await.map_err(file)?.len() > SECRET_BYTES_MAX {
         return Err(bad("is too large to be a secret: check the path"));
     }
     let text = tokio::fs::read_to_string(path).await.map_err(file)?;
@@ -261,7 +261,7 @@ fn quote(answer: &str, url: &str) -> String {
     let secrets = url
         .split(['/', '?', '&', '='])
         .skip(3)
-        .filter(|part| 8 <= part.len());
+        .filter(|part| part.len() >= 8);
     let answer = secrets.fold(answer.to_owned(), |text, secret| {
         text.replace(secret, "...")
     });

@@ -143,7 +143,7 @@ pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<AlertUpda
     let nothing = Delivery::default();
     let known = alert.deliveries.get(&wishes.receiver).unwrap_or(&nothing);
     let level = alert.notification.level;
-    let is_wanted = wishes.level_min <= level;
+    let is_wanted = level >= wishes.level_min;
     let has_ended = alert.ended_wall_ms.is_some();
     match known.open_as {
         Some(_) if has_ended || !is_wanted => Some(AlertUpdate::Closed),

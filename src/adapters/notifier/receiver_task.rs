@@ -65,7 +65,7 @@ impl ReceiverTask {
             if let Some((change, alert)) = next {
                 let result = self.send(change, &alert).await;
                 let pause = self.note_result(&alert, &result);
-                let still_fails = self.attempts.values().any(|attempts| 0 < attempts.failures);
+                let still_fails = self.attempts.values().any(|attempts| attempts.failures > 0);
                 if result.is_err() || !still_fails {
                     report(&problems, &self.receiver.name, result.err());
                 }
@@ -123,7 +123,7 @@ impl ReceiverTask {
         let since_last = attempts.map_or(Duration::MAX, |attempts| {
             now.saturating_duration_since(attempts.last)
         });
-        let is_reminder_due = 0 < failures || timing.reminder_interval <= since_last;
+        let is_reminder_due = failures > 0 || timing.reminder_interval <= since_last;
         let reminder = || {
             (is_reminder_due && self.needs_reminder(alert, known)).then_some(AlertUpdate::Unchanged)
         };
@@ -132,7 +132,7 @@ impl ReceiverTask {
             .and_then(|known| known.open_as)
             .is_some_and(|told| told < alert.notification.level);
         let pause = match change {
-            _ if 0 < failures => self.backoff(failures),
+            _ if failures > 0 => self.backoff(failures),
             AlertUpdate::Updated if !has_higher_level => timing.update_interval,
             _ => Duration::ZERO,
         };

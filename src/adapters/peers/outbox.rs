@@ -66,14 +66,14 @@ impl Outbox {
             return SendOutcome::NotConnected;
         }
         let bytes = encode(Frame::Peer(frame));
-        if FRAME_BYTES_MAX < bytes.len() {
+        if bytes.len() > FRAME_BYTES_MAX {
             queue.status.dropped_frames = queue.status.dropped_frames.saturating_add(1);
             return SendOutcome::TooLarge;
         }
         queue.bytes = queue.bytes.saturating_add(bytes.len());
         queue.frames.push_back(QueuedFrame { bytes, kind });
         let mut outcome = SendOutcome::Queued;
-        while FRAMES_MAX < queue.frames.len() || BYTES_MAX < queue.bytes {
+        while queue.frames.len() > FRAMES_MAX || queue.bytes > BYTES_MAX {
             queue.drop_oldest();
             outcome = SendOutcome::QueuedDroppingOlder;
         }

@@ -131,7 +131,7 @@ impl RaftStore {
             let (index, value) = row.map_err(|e| failed(e.into()))?;
             let entry = read_entry(&self.dir, index.value(), value.value())?;
             bytes = bytes.saturating_add(u64::try_from(entry.bytes.len()).unwrap_or(u64::MAX));
-            if entry.index <= snapshot.index && bytes_max < bytes {
+            if entry.index <= snapshot.index && bytes > bytes_max {
                 compacted_to = LogPosition {
                     index: entry.index,
                     term: entry.term,
@@ -214,7 +214,7 @@ impl RaftStore {
             let entry = read_entry(&self.dir, index.value(), value.value())?;
             bytes = bytes.saturating_add(entry.bytes.len());
             entries.push(entry);
-            if bytes_max <= bytes {
+            if bytes >= bytes_max {
                 break;
             }
         }

@@ -64,7 +64,7 @@ impl PageAnswers {
         let recent = {
             let answers = &mut self.kept.lock().await.answers;
             answers.retain(|_, answer| !answer.has_expired());
-            if KEPT_MAX <= answers.len() && !answers.contains_key(&question) {
+            if answers.len() >= KEPT_MAX && !answers.contains_key(&question) {
                 answers.pop_first();
             }
             Arc::clone(

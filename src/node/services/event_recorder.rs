@@ -95,7 +95,7 @@ impl EventRecorder {
         let mut written = self.files.append(&events);
         if written.is_ok()
             && self.unsaved
-            && self.saved_at.is_none_or(|at| SAVE_INTERVAL <= at.elapsed())
+            && self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL)
         {
             written = self.files.save_state(wall_ms, &state);
             self.unsaved = false;
@@ -128,7 +128,7 @@ pub(crate) async fn list_events(
     let read = tokio::task::spawn_blocking(move || {
         let recorded_since_wall_ms = files.read(from_ms, |event| {
             events.extend(select(event, &filter));
-            if EVENTS_MAX < events.len() {
+            if events.len() > EVENTS_MAX {
                 events.pop_front();
                 left_out += 1;
             }

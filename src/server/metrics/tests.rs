@@ -480,7 +480,7 @@ fn alert_rules_and_dashboard_use_only_existing_metrics() {
     ] {
         let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let used: BTreeSet<&str> = words.filter(|word| word.starts_with("tanist_")).collect();
-        assert!(10 < used.len(), "{file}");
+        assert!(used.len() > 10, "{file}");
         let unknown: Vec<&&str> = used.difference(&existing).collect();
         assert!(unknown.is_empty(), "{file}: {unknown:?}");
     }

@@ -165,7 +165,7 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
         return html! {};
     }
     let may_approve =
-        UserRole::Approver <= site.visitor.role && !changes::needs_second_person(site);
+        site.visitor.role >= UserRole::Approver && !changes::needs_second_person(site);
     let (label, approves) = match view.summary.approvals_needed {
         0 => ("Start this change", false),
         1 if may_approve => ("Approve and start", true),

@@ -183,7 +183,7 @@ impl Talk {
     /// Adds a turn, and forgets the oldest ones that no longer fit into the form.
     fn remember(&mut self, turn: Turn) {
         self.turns.push(turn);
-        while TALK_BYTES_MAX < serde_json::to_string(self).unwrap_or_default().len() {
+        while serde_json::to_string(self).unwrap_or_default().len() > TALK_BYTES_MAX {
             if self.turns.is_empty() {
                 return *self = Self::default();
             }

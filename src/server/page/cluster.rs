@@ -191,7 +191,7 @@ fn racks(data: &ClusterData) -> Markup {
     for broker in &data.status.brokers {
         racks.entry(broker.rack.as_ref()).or_default().push(broker);
     }
-    let class = if FULL_CARDS_MAX < data.status.brokers.len() {
+    let class = if data.status.brokers.len() > FULL_CARDS_MAX {
         "racks many"
     } else {
         "racks"

@@ -100,7 +100,7 @@ fn verdict(
         .iter()
         .filter_map(|impact| impact.topics.get(name.text()))
         .sum();
-    if 0 < stopped {
+    if stopped > 0 {
         let headline = format!(
             "{name} refuses writes on {stopped} of {} partitions.",
             counts.partitions

@@ -104,7 +104,7 @@ fn flipped_bit_is_harmless_or_store_is_quarantined() {
         }
         println!("{FLIPS} flipped bits, {quarantined} stores quarantined, no effect on the others");
         assert!(
-            0 < quarantined,
+            quarantined > 0,
             "the flipped bits have not damaged any store"
         );
     });

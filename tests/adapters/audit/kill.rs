@@ -142,7 +142,7 @@ fn killed_writer_loses_no_synced_record() {
          {quarantined} stores quarantined"
     );
     assert!(
-        0 < appended && 0 < unsynced,
+        appended > 0 && unsynced > 0,
         "the killed processes have not written enough"
     );
     assert!(quarantined * 8 < KILLS, "too many stores were damaged");

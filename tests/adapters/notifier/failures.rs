@@ -130,7 +130,7 @@ async fn rate_limited_receiver_gets_the_message_after_the_pause() {
     node.send(&ticket("b2 crashed"));
     assert_eq!(types(&server.wait_for(2).await), ["opened", "opened"]);
     assert!(
-        Duration::from_secs(1) <= begun.elapsed(),
+        begun.elapsed() >= Duration::from_secs(1),
         "{:?}",
         begun.elapsed()
     );

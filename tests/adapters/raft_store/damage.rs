@@ -101,9 +101,9 @@ fn truncated_file_is_reported_or_harmless() {
             // One complete slot of the write counter is enough, and the last pages of the database
             // may be unused.
             let harmless = if name == "raft.writes" {
-                64 <= length
+                length >= 64
             } else {
-                8192 < length
+                length > 8192
             };
             assert!(reported || harmless, "{name} with {length} bytes");
         }

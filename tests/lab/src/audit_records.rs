@@ -73,7 +73,7 @@ pub(crate) async fn await_record<T>(
         if let Some(found) = find(&read_since(trio, node, index).await?) {
             return Ok(Some(found));
         }
-        if deadline <= clock::now() {
+        if clock::now() >= deadline {
             return Ok(None);
         }
         time::sleep(POLL_INTERVAL).await;

@@ -215,7 +215,7 @@ impl Drop for CleanupProcess {
 fn wait_until(awaited: &str, process: &Process, holds: impl Fn() -> bool) -> Result<(), LabError> {
     let deadline = clock::now() + MOUNT_TIMEOUT;
     while !holds() {
-        if process.exit_status().is_some() || deadline <= clock::now() {
+        if process.exit_status().is_some() || clock::now() >= deadline {
             return Err(LabError::Skipped(format!(
                 "gave up waiting for {awaited}: {}",
                 process.log_tail()

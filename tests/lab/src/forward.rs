@@ -243,7 +243,7 @@ impl FrameParser {
         let mut rest = bytes;
         let mut begun = 0;
         while !rest.is_empty() {
-            if 0 < self.body_left {
+            if self.body_left > 0 {
                 let passed = self.body_left.min(rest.len());
                 self.body_left -= passed;
                 rest = rest.get(passed..).unwrap_or_default();

@@ -118,7 +118,7 @@ impl Link {
     }
 
     pub fn holds_a_reassignment(&self) -> bool {
-        0 < self.shared.requests.held.load(Ordering::Relaxed)
+        self.shared.requests.held.load(Ordering::Relaxed) > 0
     }
 
     /// Returns how many connections the proxy has accepted.
@@ -250,7 +250,7 @@ async fn fill_queue(port: &ReservedPort) -> (Option<TcpListener>, Vec<TcpStream>
     while let Ok(Ok(filler)) = time::timeout(FILL_TIMEOUT, TcpStream::connect(port.address())).await
     {
         fillers.push(filler);
-        if FILLERS_MAX <= fillers.len() {
+        if fillers.len() >= FILLERS_MAX {
             break;
         }
     }

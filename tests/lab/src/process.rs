@@ -127,7 +127,7 @@ impl Process {
     pub(crate) fn exits_within(&self, within: Duration) -> bool {
         let deadline = clock::now() + within;
         while self.exit_status().is_none() {
-            if deadline <= clock::now() {
+            if clock::now() >= deadline {
                 return false;
             }
             thread::sleep(REAP_INTERVAL);

@@ -339,10 +339,10 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
     // Kafka sends -1 for an offset that does not exist.
     let fetched = Fetched {
         error: ResponseError::try_from_code(partition.error_code),
-        high_watermark: Some(partition.high_watermark).filter(|offset| 0 <= *offset),
-        log_start: Some(partition.log_start_offset).filter(|offset| 0 <= *offset),
-        diverging: Some(partition.diverging_epoch).filter(|epoch| 0 <= epoch.end_offset),
-        snapshot: Some(partition.snapshot_id).filter(|snapshot| 0 <= snapshot.end_offset),
+        high_watermark: Some(partition.high_watermark).filter(|offset| *offset >= 0),
+        log_start: Some(partition.log_start_offset).filter(|offset| *offset >= 0),
+        diverging: Some(partition.diverging_epoch).filter(|epoch| epoch.end_offset >= 0),
+        snapshot: Some(partition.snapshot_id).filter(|snapshot| snapshot.end_offset >= 0),
         batches: decode_batches(partition.records.unwrap_or_default())?,
     };
     Ok(Decoded::of(response.throttle_time_ms, fetched))

@@ -334,7 +334,7 @@ impl Trio {
             {
                 return Ok(first);
             }
-            if deadline <= clock::now() {
+            if clock::now() >= deadline {
                 return Err(LabError::Command {
                     command: "wait for a leader of the trio".to_owned(),
                     output: self.log_tails(),
@@ -352,11 +352,12 @@ impl Trio {
         within: Duration,
     ) -> Result<(), LabError> {
         let reachable_from_two_nodes = |broker: &&BrokerView| {
-            2 <= broker
+            broker
                 .observations
                 .values()
                 .filter(|seen| seen.reachability == Reachability::Reachable)
                 .count()
+                >= 2
         };
         let is_ready = |status: StatusView| {
             status.leader.is_some()

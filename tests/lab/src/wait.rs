@@ -29,7 +29,7 @@ impl Wait {
         interval: Duration,
         last_seen: impl FnOnce() -> String,
     ) -> Result<(), LabError> {
-        if self.deadline <= clock::now() {
+        if clock::now() >= self.deadline {
             let awaited = self.awaited.clone();
             return Err(LabError::TimedOut {
                 awaited,

@@ -30,7 +30,7 @@ async fn real_kafka_matches_recording() {
         .iter()
         .flat_map(|batch| batch.cells.clone())
         .collect();
-    assert!(8 <= cells.len(), "{cells:?}");
+    assert!(cells.len() >= 8, "{cells:?}");
     let recording = recording_of(KAFKA);
     let mut found = Vec::new();
     for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches)

@@ -695,7 +695,7 @@ impl ModelRunner {
             .map(|id| (*id, MetadataLag::NotListed))
             .collect();
         for sample in 0..LAG_SAMPLES {
-            if 0 < sample {
+            if sample > 0 {
                 self.pass(LAG_SAMPLE_INTERVAL);
             }
             let Ok(Answer::Quorum(quorum)) = self.ask_controller(ClusterRequest::DescribeQuorum)

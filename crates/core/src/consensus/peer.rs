@@ -316,7 +316,7 @@ impl Peer {
         if bytes.is_empty() {
             return Err(DropReason::Empty);
         }
-        if self.options.record_bytes_max < bytes.len() {
+        if bytes.len() > self.options.record_bytes_max {
             return Err(DropReason::TooLarge);
         }
         self.check_leads()?;

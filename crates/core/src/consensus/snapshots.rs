@@ -23,7 +23,7 @@ impl Peer {
         self.log_growth.snapshot_requested = false;
         let newest = self.raw.store().newest_snapshot();
         let bytes = state.len();
-        if self.options.snapshot_bytes_max < bytes {
+        if bytes > self.options.snapshot_bytes_max {
             self.outputs.push(Output::SnapshotTooLarge {
                 bytes,
                 bytes_max: self.options.snapshot_bytes_max,
@@ -124,7 +124,7 @@ impl Peer {
         for node in receivers {
             let ticks = self.snapshots_in_flight.entry(node).or_insert(0);
             *ticks = ticks.saturating_add(1);
-            if ticks_max < *ticks {
+            if *ticks > ticks_max {
                 self.report_lost_snapshot(node);
             }
         }

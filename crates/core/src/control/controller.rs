@@ -117,7 +117,7 @@ impl Controller {
             // yet, so the leader could open an incident twice, or make a second plan for the same
             // failure (invariant 9). Little time is lost, because the commit of the last record
             // starts the next decision.
-            if Changed::Decision <= change && leader.may_decide(now.at) {
+            if change >= Changed::Decision && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
             }

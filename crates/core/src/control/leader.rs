@@ -709,7 +709,7 @@ impl Leader {
     fn pause_after_planning(&mut self, now: Timestamp, partitions: usize) {
         let pause = PLANNING_PAUSE_PER_PARTITION
             .saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
-        if PLANNING_PAUSE_MIN <= pause {
+        if pause >= PLANNING_PAUSE_MIN {
             self.decide_not_before = now.plus(pause);
         }
     }

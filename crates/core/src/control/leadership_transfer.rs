@@ -61,7 +61,7 @@ impl LeadershipTransfer {
         };
         let is_retry_due = self
             .last_attempt
-            .is_none_or(|at| RETRY_AFTER <= now.since(at));
+            .is_none_or(|at| now.since(at) >= RETRY_AFTER);
         if now.since(unfit_since) < grace || !is_retry_due || !context.state.intents.is_empty() {
             return false;
         }

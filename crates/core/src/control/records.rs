@@ -317,7 +317,7 @@ impl RecordWriter {
                 ))),
             }
         }
-        if 0 < count {
+        if count > 0 {
             self.batch = Some(RecordBatch {
                 records_left: count,
                 proposed_at: context.now.at,
@@ -401,7 +401,7 @@ impl RecordWriter {
     pub(super) fn commit_timed_out(&self, now: Timestamp) -> bool {
         self.batch
             .as_ref()
-            .is_some_and(|batch| BATCH_COMMIT_TIMEOUT <= now.since(batch.proposed_at))
+            .is_some_and(|batch| now.since(batch.proposed_at) >= BATCH_COMMIT_TIMEOUT)
     }
 
     /// Returns whether this leader cannot record anything, for example because its disk hangs.

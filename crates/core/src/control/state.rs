@@ -169,7 +169,7 @@ impl State {
         let version = record
             .as_ref()
             .map_or_else(|_| version_of(&bytes), |record| record.version);
-        if RECORD_VERSION < version {
+        if version > RECORD_VERSION {
             return Err(UnappliedEntry::UnsupportedVersion(index, version));
         }
         if (1..OLDEST_RECORD_VERSION).contains(&version) {
@@ -226,7 +226,7 @@ impl State {
         let snapshot: StateSnapshot =
             serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
         let mut state = snapshot.state;
-        if RECORD_VERSION < state.record_version {
+        if state.record_version > RECORD_VERSION {
             return Err(SnapshotError(format!(
                 "it contains records of version {}",
                 state.record_version
@@ -688,14 +688,14 @@ impl State {
             incident,
             reason: why.clone(),
         });
-        while WITHDRAWN_PLANS_MAX < self.withdrawn_plans.len() {
+        while self.withdrawn_plans.len() > WITHDRAWN_PLANS_MAX {
             self.withdrawn_plans.pop_front();
         }
     }
 
     fn remember_request(&mut self, by: &Person, request: RequestId) {
         self.recent_requests.push_back((by.clone(), request));
-        while REQUESTS_MAX < self.recent_requests.len() {
+        while self.recent_requests.len() > REQUESTS_MAX {
             self.recent_requests.pop_front();
         }
     }

@@ -216,7 +216,7 @@ fn missing(
             missing.insert(MissingData::Report(*node));
         }
     }
-    if inputs.readings.topology.is_none() || policy.limits.topology_age_max < snapshot.topology_age
+    if inputs.readings.topology.is_none() || snapshot.topology_age > policy.limits.topology_age_max
     {
         missing.insert(MissingData::Topology);
     }
@@ -225,7 +225,7 @@ fn missing(
         let holds = snapshot
             .loads
             .get(broker)
-            .is_some_and(|load| 0 < load.replicas);
+            .is_some_and(|load| load.replicas > 0);
         if holds && !answered.contains(broker) {
             missing.insert(MissingData::LogEnds(*broker));
         }

@@ -138,7 +138,7 @@ fn is_recovering(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_refused()
         && evidence.was_fenced_or_lagging()
         && evidence.catch_up.state == MetadataLagState::CaughtUp
-        && 2 <= evidence.catch_up.caught_up_records
+        && evidence.catch_up.caught_up_records >= 2
         && !evidence.has_started()
 }
 
@@ -167,7 +167,7 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
 /// (decision 4).
 fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
-        && 0 < evidence.load.partitions_led
+        && evidence.load.partitions_led > 0
         && !evidence.catch_up.state.is_lagging()
         && !evidence.is_caught_up
 }
@@ -208,18 +208,18 @@ fn is_unregistered_but_running(evidence: &BrokerEvidence) -> bool {
 }
 
 fn has_conflicting_views(evidence: &BrokerEvidence) -> bool {
-    0 < evidence.votes.unreachable
-        && 0 < evidence.votes.contradicting
-        && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for
+    evidence.votes.unreachable > 0
+        && evidence.votes.contradicting > 0
+        && evidence.votes.unreachable_for >= INCONCLUSIVE_AFTER
 }
 
 /// Some nodes see the broker as unreachable, and no other rule has matched in time. Or a majority
 /// cannot judge the broker, because the nodes cannot observe it or are in poor health.
 fn is_unknown(evidence: &BrokerEvidence) -> bool {
     let unreachable_for_long =
-        0 < evidence.votes.unreachable && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for;
+        evidence.votes.unreachable > 0 && evidence.votes.unreachable_for >= INCONCLUSIVE_AFTER;
     unreachable_for_long
-        || evidence.votes.needed <= evidence.votes.unavailable + evidence.votes.abstaining
+        || evidence.votes.unavailable + evidence.votes.abstaining >= evidence.votes.needed
 }
 
 impl BrokerEvidence {
@@ -241,7 +241,7 @@ impl BrokerEvidence {
 
     fn is_far_behind(&self) -> bool {
         match self.catch_up.state {
-            MetadataLagState::Lagging(records) => LAG_RECORDS_MIN <= records,
+            MetadataLagState::Lagging(records) => records >= LAG_RECORDS_MIN,
             MetadataLagState::Missing => true,
             MetadataLagState::Unknown | MetadataLagState::CaughtUp => false,
         }
@@ -253,8 +253,8 @@ impl BrokerEvidence {
         self.broker_state == BrokerState::Active
             && !self.is_just_unfenced
             && self.catch_up.state == MetadataLagState::CaughtUp
-            && RUNNING_RECORDS_MIN <= self.catch_up.caught_up_records
-            && FENCED_WITHIN <= self.votes.unreachable_for
+            && self.catch_up.caught_up_records >= RUNNING_RECORDS_MIN
+            && self.votes.unreachable_for >= FENCED_WITHIN
     }
 
     /// Whether Kafka has unfenced a follower while it refused connections.
@@ -325,7 +325,7 @@ pub fn led_alone(
             .replicas
             .iter()
             .filter(|replica| topology.is_active(**replica));
-        partition.leader == Some(leader) && partition.isr.len() == 1 && 1 < running.count()
+        partition.leader == Some(leader) && partition.isr.len() == 1 && running.count() > 1
     })
 }
 
@@ -356,7 +356,7 @@ pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
 /// broker.
 pub fn reaches_controller(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    let answers_all = votes.needed <= votes.answered && votes.unreachable == 0;
+    let answers_all = votes.answered >= votes.needed && votes.unreachable == 0;
     answers_all && snapshot.controller.is_some() && !votes::is_lagging(broker, snapshot, policy)
 }
 
@@ -370,7 +370,7 @@ pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> b
 /// now.
 pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    votes.needed <= votes.answered
+    votes.answered >= votes.needed
 }
 
 /// Returns `true` if the broker of an open incident fails for a new reason.
@@ -394,7 +394,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     // A broker whose disk hangs soon stops answering, too. That is the same failure, unless
     // partitions wait for it again.
     if outage.cause.is_gray() {
-        let is_needed = 0 < evidence.load.partitions_led || 0 < evidence.load.shared_isrs;
+        let is_needed = evidence.load.partitions_led > 0 || evidence.load.shared_isrs > 0;
         return outage.has_had_plan() && is_needed && evidence.confirmed_unreachable();
     }
     if !outage.cause.has_stopped() {
@@ -457,12 +457,12 @@ pub fn current_kind(
 
 /// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
 pub fn keeps_pausing(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    LONG_PAUSES_MIN <= votes::long_pauses(broker, snapshot, policy)
+    votes::long_pauses(broker, snapshot, policy) >= LONG_PAUSES_MIN
 }
 
 /// Returns `true` if a majority has seen a long pause of the broker in the last minutes.
 pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    0 < votes::long_pauses(broker, snapshot, policy)
+    votes::long_pauses(broker, snapshot, policy) > 0
 }
 
 /// Returns why new connections to a broker fail, although the ones that are open work.
@@ -488,7 +488,7 @@ pub fn new_connection_error(
 pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId> {
     let split = |broker: &BrokerId| {
         let votes = votes::count_votes(*broker, snapshot, policy);
-        0 < votes.unreachable && 0 < votes.contradicting
+        votes.unreachable > 0 && votes.contradicting > 0
     };
     known_brokers(snapshot).into_iter().filter(split).collect()
 }
@@ -556,7 +556,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
     let votes = votes::count_votes(broker, snapshot, policy);
     // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
     let is_topology_recent = snapshot.topology_age <= votes.unreachable_for
-        || INCONCLUSIVE_AFTER <= votes.unreachable_for;
+        || votes.unreachable_for >= INCONCLUSIVE_AFTER;
     let catch_up = votes::catch_up(broker, snapshot, policy);
     BrokerEvidence {
         is_topology_recent,
@@ -584,7 +584,7 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
     // Kafka fences a dead broker after a while, which removes it from all ISRs too.
     let had_led = |outage: &BrokerOutage| {
         outage.cause == FindingKind::LeaderUnreachable
-            && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
+            && evidence.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN
     };
     let can_be_shut_down = outage.is_none_or(|outage| !outage.has_had_plan() && !had_led(outage));
     let mut rules = FINDING_RULES

@@ -126,7 +126,7 @@ pub fn disk_outlooks(
         let outlook = |(volume, growths): (&Volume, &Vec<Growth>)| {
             let left = growths
                 .iter()
-                .filter(|growth| 0 < growth.bytes_per_s)
+                .filter(|growth| growth.bytes_per_s > 0)
                 .map(|growth| growth.left);
             let left = left
                 .reduce(|sum, left| Some(sum?.saturating_add(left?)))
@@ -152,7 +152,7 @@ pub fn disk_outlooks(
 
 /// Returns when replicas have filled the free bytes of a disk.
 fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
-    let grows = growths.iter().filter(|growth| 0 < growth.bytes_per_s);
+    let grows = growths.iter().filter(|growth| growth.bytes_per_s > 0);
     // Until the next replica stops growing, all others grow evenly.
     let ends = |growth: &Growth| {
         growth
@@ -170,7 +170,7 @@ fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
     let mut now = 0;
     for (end, of_one) in ending {
         let needed = free.checked_div(rate)?;
-        if needed <= end.saturating_sub(now) {
+        if end.saturating_sub(now) >= needed {
             return Some(Duration::from_secs(now.saturating_add(needed)));
         }
         free = free.saturating_sub(rate.saturating_mul(end.saturating_sub(now)));

@@ -251,7 +251,7 @@ fn abstention_objection(
     let abstaining = count(Ballot::Abstained);
     let needed = (finding.votes.len() / 2 + 1).max(2);
     let is_possible =
-        0 < abstaining && needed <= unreachable + abstaining && count(Ballot::Reachable) == 0;
+        abstaining > 0 && unreachable + abstaining >= needed && count(Ballot::Reachable) == 0;
     let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
     let no_majority = || Objection::NoMajority {
         votes: small(unreachable),

@@ -169,7 +169,7 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     };
 
     let is_down = |other: &BrokerId| {
-        let has_replicas = loads.get(other).is_some_and(|load| 0 < load.replicas);
+        let has_replicas = loads.get(other).is_some_and(|load| load.replicas > 0);
         has_replicas
             && (!topology.is_active(*other)
                 || context.reachable_votes(*other) < context.votes_needed())
@@ -185,7 +185,7 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
         && context.has_stalled_for(broker, limits.after)
         && !topology.partitions.values().any(is_last_copy)
         && !others.any(|other| {
-            is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true)
+            is_down(other) || context.is_lagging(*other) || context.gray_votes(*other, |_| true) > 0
         })
         && limits.dispensable.contains(&broker)
 }
@@ -307,7 +307,7 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     }
     let age = snapshot.topology_age;
     let limit = context.policy.limits.topology_age_max;
-    if limit < age {
+    if age > limit {
         objections.insert(Objection::StaleSnapshot { age, limit });
     }
 }

@@ -370,7 +370,7 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
             .or_default();
         *partitions = partitions.saturating_add(1);
     }
-    counts.retain(|_, counts| 1 < counts.len());
+    counts.retain(|_, counts| counts.len() > 1);
     if counts.is_empty() {
         return Vec::new();
     }

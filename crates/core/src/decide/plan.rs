@@ -143,7 +143,7 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
             let needs_leaders = if finding.kind.is_gray() {
                 removal.as_ref().is_ok_and(elects)
             } else {
-                0 < load.partitions_led
+                load.partitions_led > 0
             };
             let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
             match finding.kind {

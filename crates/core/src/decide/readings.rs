@@ -310,7 +310,7 @@ impl Readings {
     /// Returns the controllers that do not follow the active one.
     pub fn silent_controllers(&self) -> Vec<ControllerId> {
         let is_silent =
-            |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
+            |ago: &Option<Duration>| ago.is_none_or(|ago| ago > SILENT_CONTROLLER_AFTER);
         self.voters
             .iter()
             .filter(|(_, ago)| is_silent(ago))
@@ -604,7 +604,7 @@ pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad
         for replica in &partition.replicas {
             loads.entry(*replica).or_default().replicas += 1;
         }
-        if 1 < partition.isr.len() {
+        if partition.isr.len() > 1 {
             for member in &partition.isr {
                 loads.entry(*member).or_default().shared_isrs += 1;
             }

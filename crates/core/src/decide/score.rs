@@ -111,7 +111,7 @@ impl<'a> LeaderScorer<'a> {
                 *leaders_by_rack.entry(rack.clone()).or_default() += candidate.leaders;
             }
         }
-        let is_topology_stale = policy.limits.topology_age_max < snapshot.topology_age;
+        let is_topology_stale = snapshot.topology_age > policy.limits.topology_age_max;
         let even_share = even_share(&brokers);
         Self {
             snapshot,

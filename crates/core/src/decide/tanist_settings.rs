@@ -292,7 +292,7 @@ mod tests {
                 setting.name
             );
             assert!(
-                setting.name == MODE || 0 < amount(&plain(&entry.value)),
+                setting.name == MODE || amount(&plain(&entry.value)) > 0,
                 "{}",
                 setting.name
             );

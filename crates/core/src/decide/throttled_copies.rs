@@ -83,7 +83,7 @@ pub fn throttled_copies(
     let slow: Vec<(BrokerId, Option<Duration>, LimitedCopies)> = limits
         .into_iter()
         .map(|((broker, _), copies)| (broker, copies.takes(), copies))
-        .filter(|(_, takes, _)| takes.is_none_or(|takes| TOO_LONG < takes))
+        .filter(|(_, takes, _)| takes.is_none_or(|takes| takes > TOO_LONG))
         .collect();
     let partitions: BTreeSet<PartitionId> = slow
         .iter()

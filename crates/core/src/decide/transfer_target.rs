@@ -18,7 +18,7 @@ const CONTROLLER_OK_WITHIN: Duration = Duration::from_secs(1);
 pub fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<UnfitToLead> {
     if own
         .controller_ok_ago
-        .is_none_or(|ago| METADATA_LAG_AGE_MAX < ago)
+        .is_none_or(|ago| ago > METADATA_LAG_AGE_MAX)
     {
         Some(UnfitToLead::ControllerUnreachable)
     } else if own.changes_denied == ChangesDenied::Yes {

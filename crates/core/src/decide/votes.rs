@@ -35,7 +35,7 @@ pub(super) struct VoteCount {
 
 impl VoteCount {
     pub(super) fn is_unreachable_for_majority(&self) -> bool {
-        self.needed <= self.unreachable
+        self.unreachable >= self.needed
     }
 
     /// Returns `true` if a majority reports the broker as unreachable and no node contradicts.
@@ -50,7 +50,7 @@ impl VoteCount {
     }
 
     pub(super) fn is_reachable_for_majority(&self) -> bool {
-        self.needed <= self.reachable
+        self.reachable >= self.needed
     }
 }
 
@@ -145,7 +145,7 @@ fn counted_observation<'a>(
     received: &'a ReceivedReport,
     limits: &Limits,
 ) -> Result<&'a BrokerObservation, Ballot> {
-    if limits.report_age_max < received.age {
+    if received.age > limits.report_age_max {
         Err(Ballot::NoReport)
     } else if limits.abstain_at_health_score <= received.report.local_health {
         Err(Ballot::Abstained)
@@ -234,7 +234,7 @@ pub(super) fn is_lagging(broker: BrokerId, snapshot: &Snapshot, policy: &Policy)
     let lagging = broker_observations(broker, snapshot, policy)
         .filter(|observation| observation.metadata_lag.state.is_lagging())
         .count();
-    votes_needed(snapshot) <= lagging || catch_up(broker, snapshot, policy).state.is_lagging()
+    lagging >= votes_needed(snapshot) || catch_up(broker, snapshot, policy).state.is_lagging()
 }
 
 /// Returns `true` if the broker has fetched a metadata record since a majority saw it as
@@ -263,7 +263,7 @@ pub(super) fn caught_up_since_failure(
         .or(records.last())
         .copied()
         .unwrap_or(catch_up.records_since_unreachable);
-    catch_up.state == MetadataLagState::CaughtUp && 0 < since
+    catch_up.state == MetadataLagState::CaughtUp && since > 0
 }
 
 /// Returns the gray failure that a majority sees, and for how long that majority has seen its
@@ -293,10 +293,10 @@ pub(super) fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
 
 /// Returns whether the broker has been in no ISR since it returned, according to a majority.
 pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes_needed(snapshot)
-        <= broker_observations(broker, snapshot, policy)
-            .filter(|own| own.is_catching_up)
-            .count()
+    broker_observations(broker, snapshot, policy)
+        .filter(|own| own.is_catching_up)
+        .count()
+        >= votes_needed(snapshot)
 }
 
 /// Returns how long the broker's answers take, if a majority finds them slow.
@@ -327,7 +327,7 @@ pub(super) fn new_connection_error(
         || broker_observations(broker, snapshot, policy).filter_map(|own| own.new_connection_error);
     errors()
         .max()
-        .filter(|_| votes_needed(snapshot) <= errors().count())
+        .filter(|_| errors().count() >= votes_needed(snapshot))
 }
 
 /// Returns whether clients still write to the broker. If any node sees growth, they do.

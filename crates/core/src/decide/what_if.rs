@@ -136,7 +136,7 @@ impl<'a> DryRun<'a> {
         // If all brokers are in one rack, nothing is left without it.
         let targets: Vec<_> = working
             .map(FailureTarget::Broker)
-            .chain(if 1 < racks.len() {
+            .chain(if racks.len() > 1 {
                 racks
             } else {
                 BTreeSet::new()
@@ -427,7 +427,7 @@ impl<'a> DryRun<'a> {
                 .filter_map(|decision| snapshot.loads.get(&decision.broker))
         };
         let waits = loads().any(|load| {
-            0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying()
+            load.partitions_led > 0 || load.shared_isrs > 0 && failure.fault.stops_copying()
         });
         let reactions = || {
             failovers

@@ -58,7 +58,7 @@ impl ReadyPartition {
 /// Kafka had the new order already. If there are at least three replicas, the failed one does not
 /// come first.
 pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
-    let by = if 2 < replicas.len() && replicas.get(1) == Some(&failed) {
+    let by = if replicas.len() > 2 && replicas.get(1) == Some(&failed) {
         2
     } else {
         1
@@ -185,7 +185,7 @@ mod tests {
             },
         );
         let partition = Partition {
-            leader: (0 < leader).then_some(BrokerId(leader)),
+            leader: (leader > 0).then_some(BrokerId(leader)),
             leader_epoch: LeaderEpoch(epoch),
             replicas: replicas.map(BrokerId).to_vec(),
             isr: isr.iter().copied().map(BrokerId).collect(),

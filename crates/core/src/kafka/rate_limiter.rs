@@ -94,7 +94,7 @@ mod tests {
             (150..=20 * 8 + 8).contains(&sent),
             "{sent} sent, {held} held"
         );
-        assert!(0 < held);
+        assert!(held > 0);
     }
 
     #[test]

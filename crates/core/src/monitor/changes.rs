@@ -56,7 +56,7 @@ impl ChangeCounts {
 
     fn compare(&mut self, before: &LastTopology) {
         let Some(now) = &self.last else { return };
-        let has_gap = READING_GAP_MAX < now.confirmed_at.since(before.confirmed_at);
+        let has_gap = now.confirmed_at.since(before.confirmed_at) > READING_GAP_MAX;
         for (_, old, new) in partitions_in_both(&before.topology, &now.topology) {
             let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else {
                 continue;

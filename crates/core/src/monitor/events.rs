@@ -98,7 +98,7 @@ impl LateReadings {
                 .retain(|broker| !state.sources.contains(broker));
             // In a large cluster, it takes minutes until the same brokers are asked again.
             let is_certain = missing.not_asked_again.is_empty()
-                || METADATA_DELAY_MAX <= now.since(missing.since);
+                || now.since(missing.since) >= METADATA_DELAY_MAX;
             if is_certain || new_names.contains(&topic.name) {
                 self.missing.remove(id);
                 self.deleted.insert(*id, (now, state.sources.clone()));

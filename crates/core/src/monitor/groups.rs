@@ -217,7 +217,7 @@ impl GroupMonitor {
     /// unread records.
     pub fn note_logs(&mut self, reading: &GroupsReading, context: &GroupContext) -> TimeQuestions {
         let now = timestamp(reading.wall_ms);
-        if now < self.now || GAP_MAX < now.since(self.now) {
+        if now < self.now || now.since(self.now) > GAP_MAX {
             *self = Self::default();
         }
         self.now = now;
@@ -318,7 +318,7 @@ impl GroupMonitor {
         let mut views = Vec::new();
         self.groups.retain(|name, group| {
             let coordinator = kafka.coordinator_state(name, group.coordinator);
-            let is_missing = MISSES_MIN <= group.misses;
+            let is_missing = group.misses >= MISSES_MIN;
             if is_missing && !matches!(coordinator, CoordinatorState::Unavailable(_)) {
                 // Somebody has deleted the group, or Tanist may no longer describe it.
                 return false;
@@ -523,7 +523,7 @@ impl LogRange {
     fn deleted_after(self, committed: Offset) -> u64 {
         // A single offset may be the marker of a transaction.
         Some(self.start.0.saturating_sub(committed.0))
-            .filter(|deleted| 1 < *deleted)
+            .filter(|deleted| *deleted > 1)
             .unwrap_or(0)
     }
 }

@@ -302,7 +302,7 @@ mod tests {
                 &format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1"),
             );
             let mut status = StatusView::empty();
-            if 0 < seconds {
+            if seconds > 0 {
                 monitor.complete_status(&mut status, None, at(seconds + 1));
             }
             (

@@ -103,7 +103,7 @@ impl LeaderLog {
                 last_at: at,
             }),
         }
-        if POSITIONS_MAX < self.0.len() {
+        if self.0.len() > POSITIONS_MAX {
             self.drop_least_useful(at);
         }
     }

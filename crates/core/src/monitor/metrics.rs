@@ -137,12 +137,13 @@ impl Monitor {
                 .get(broker)
                 .and_then(|registration| registration.rack.as_ref())
         };
-        let has_several_racks = 1 < topology
+        let has_several_racks = topology
             .brokers
             .keys()
             .map(rack)
             .collect::<BTreeSet<_>>()
-            .len();
+            .len()
+            > 1;
         // These metrics count what Kafka's own ones count.
         let metadata_only = FreshFailures::default();
         for row @ (_, partition, _) in topology.partitions_with_topics() {
@@ -156,7 +157,7 @@ impl Monitor {
             let first_rack = racks.next().flatten();
             let in_one_rack = first_rack.is_some() && racks.all(|other| other == first_rack);
             metrics.in_one_rack +=
-                u32::from(has_several_racks && 1 < replicas.len() && in_one_rack);
+                u32::from(has_several_racks && replicas.len() > 1 && in_one_rack);
             let off_preferred =
                 partition.leader.is_some() && partition.leader.as_ref() != replicas.first();
             metrics.off_preferred_leader += u32::from(off_preferred);

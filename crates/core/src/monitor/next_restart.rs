@@ -99,7 +99,7 @@ impl Monitor {
             || self
                 .readings
                 .controller_ok_ago(now)
-                .is_none_or(|ago| CONTROLLER_READING_AGE_MAX < ago)
+                .is_none_or(|ago| ago > CONTROLLER_READING_AGE_MAX)
         {
             return Some(RestartNext::WaitForControllers(silent));
         }

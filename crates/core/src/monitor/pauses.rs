@@ -61,7 +61,7 @@ impl Pauses {
             brokers,
             times,
         };
-        (PAUSES_MIN <= times).then_some(Advice {
+        (times >= PAUSES_MIN).then_some(Advice {
             problem,
             remedy: Remedy::LongerTimeout { timeout, raise_by },
         })

@@ -60,7 +60,7 @@ impl Reassignments {
             .iter()
             .map(|(id, (_, since))| (*id, now.since(*since)));
         let stalled: Vec<(PartitionId, Duration)> =
-            idle.filter(|(_, idle_for)| limit <= *idle_for).collect();
+            idle.filter(|(_, idle_for)| *idle_for >= limit).collect();
         let longest = stalled
             .iter()
             .map(|(_, idle_for)| *idle_for)

@@ -66,7 +66,7 @@ impl Monitor {
                 }
                 if let Some(lag) = lags
                     .of(id, partition, *replica)
-                    .filter(|lag| 0 < lag.records)
+                    .filter(|lag| lag.records > 0)
                     && slowest
                         .get(replica)
                         .is_none_or(|(largest, _)| *largest < lag)
@@ -465,7 +465,7 @@ pub(super) fn problems(
             PartitionProblem::UnderReplicated,
             partition.isr.len() < partition.replicas.len() && !partition.reassigning,
         ),
-        (PartitionProblem::Lagging, LAGGING_AFTER <= lag.time),
+        (PartitionProblem::Lagging, lag.time >= LAGGING_AFTER),
     ];
     applies
         .into_iter()

@@ -136,7 +136,7 @@ impl Monitor {
         let copies = |change: &&ChangeSummary| {
             change.status == ChangeStatus::Running
                 && !matches!(change.waits, Some(ChangeWait::OtherChange(_)))
-                && change.copying.is_some_and(|(left, _)| 0 < left)
+                && change.copying.is_some_and(|(left, _)| left > 0)
         };
         reasons.extend(status.changes.iter().filter(copies).filter_map(|change| {
             Some(RestartObjection::Copying {
@@ -175,7 +175,7 @@ impl Monitor {
         {
             let is_behind = |broker: &&BrokerId| {
                 lags.of(id, partition, **broker)
-                    .is_some_and(|lag| LAGGING_AFTER <= lag.time)
+                    .is_some_and(|lag| lag.time >= LAGGING_AFTER)
             };
             for broker in partition.isr.iter().filter(is_behind) {
                 fresh.not_copying.entry(*id).or_default().insert(*broker);
@@ -215,7 +215,7 @@ fn objection_about(other: &BrokerView, status: &StatusView) -> Option<RestartObj
         .iter()
         .find(|incident| incident.broker == other.id);
     let is_retired =
-        other.replicas == 0 && incident.is_none_or(|incident| RETIRED_AFTER <= incident.open_for);
+        other.replicas == 0 && incident.is_none_or(|incident| incident.open_for >= RETIRED_AFTER);
     if is_retired {
         None
     } else if other.is_unreachable() || other.state.is_out_of_service() {

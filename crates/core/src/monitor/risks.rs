@@ -220,7 +220,7 @@ fn uneven_racks(
                     .get(broker)
                     .is_some_and(|known| known.rack.as_ref() == Some(rack))
             };
-            if 1 < partition.replicas.len() && partition.replicas.iter().all(is_in_rack) {
+            if partition.replicas.len() > 1 && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
             } else if fresh
                 .outlook(topology, (id, partition, Some(topic)))
@@ -270,7 +270,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
                 dir.volume_bytes.filter(|(total, _)| *total != 0)
             {
                 let used_percent = total.saturating_sub(free_bytes).saturating_mul(100) / total;
-                if FULL_VOLUME_PERCENT <= used_percent {
+                if used_percent >= FULL_VOLUME_PERCENT {
                     let used_percent = u8::try_from(used_percent).unwrap_or(100);
                     risks.push(Risk::VolumeFull {
                         broker,
@@ -397,7 +397,7 @@ fn failures_that_stop_writes(
             .filter(|broker| broker.rack.as_ref() == Some(rack))
             .count()
     };
-    let by_rack = by_rack.into_iter().filter(|(rack, _)| 1 < brokers_in(rack));
+    let by_rack = by_rack.into_iter().filter(|(rack, _)| brokers_in(rack) > 1);
     let by_rack = by_rack.map(|(rack, forecast)| (FailureTarget::Rack(rack), forecast));
     let mut failures: Vec<_> = by_broker
         .chain(by_rack)

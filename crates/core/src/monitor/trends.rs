@@ -201,7 +201,7 @@ impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
         measures: [Measure; N],
         wall_ms: u64,
     ) {
-        let is_crowded = TRACKED_MAX < all.len();
+        let is_crowded = all.len() > TRACKED_MAX;
         // If there are too many, those with nothing to show make room for the others.
         self.0.retain(|key, series| {
             all.contains_key(key) && !(is_crowded && series.iter().all(Series::is_flat))

@@ -67,7 +67,7 @@ fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
     };
     let total = u16::try_from(record.len().div_ceil(ENTRY_BYTES_MAX).max(1))
         .map_err(|_| too_long.clone())?;
-    if PIECES_MAX < total {
+    if total > PIECES_MAX {
         return Err(too_long);
     }
     let record_digest = sha256(record);
@@ -118,8 +118,8 @@ impl Chunk {
             () if chunk.number == 0 || chunk.total < chunk.number => Err(ChunkError::Malformed(
                 "the chunk number is 0 or above the number of chunks",
             )),
-            () if PIECES_MAX < chunk.total => Err(ChunkError::Malformed("too many chunks")),
-            () if ENTRY_BYTES_MAX < bytes.len() => {
+            () if chunk.total > PIECES_MAX => Err(ChunkError::Malformed("too many chunks")),
+            () if bytes.len() > ENTRY_BYTES_MAX => {
                 Err(ChunkError::Malformed("the chunk is too long"))
             }
             () if !last && bytes.len() != ENTRY_BYTES_MAX => Err(ChunkError::Malformed(
@@ -154,7 +154,7 @@ impl Assembler {
         if entry.first() != Some(&b'{') {
             return self.push(Chunk::decode(entry)?);
         }
-        if ENTRY_BYTES_MAX < entry.len() {
+        if entry.len() > ENTRY_BYTES_MAX {
             return Err(ChunkError::Malformed(
                 "the record is too long for one entry",
             ));

@@ -439,12 +439,12 @@ impl Change {
             .checked_div(u64::from(all))?;
         // Tanist may have lowered the limit.
         let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
-        seconds.checked_mul(slower).filter(|seconds| 0 < *seconds)
+        seconds.checked_mul(slower).filter(|seconds| *seconds > 0)
     }
 
     /// Returns whether Kafka has accepted a step, or may have.
     pub fn has_begun(&self) -> bool {
-        0 < self.steps_done || self.needs_cleanup
+        self.steps_done > 0 || self.needs_cleanup
     }
 
     /// Returns whether Tanist still has to do something for the change without being asked.

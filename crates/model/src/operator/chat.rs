@@ -140,7 +140,7 @@ impl FromStr for Sentence {
         if text.is_empty() {
             return bad("a question or a request: write what you want to know or to change");
         }
-        if SENTENCE_CHARS_MAX < text.chars().count() {
+        if text.chars().count() > SENTENCE_CHARS_MAX {
             return bad("a sentence of at most 600 characters");
         }
         if text.chars().any(char::is_control) {

@@ -357,7 +357,7 @@ impl WhatIfView {
 
 impl SingleFailure {
     pub fn stops_writes(&self) -> bool {
-        0 < self.offline || 0 < self.under_min_isr
+        self.offline > 0 || self.under_min_isr > 0
     }
 }
 

@@ -49,7 +49,7 @@ pub enum Availability {
 impl Availability {
     /// Returns whether clients can write with `acks=all`.
     pub fn accepts_writes(self) -> bool {
-        Self::AtMinIsr <= self
+        self >= Self::AtMinIsr
     }
 }
 

@@ -220,7 +220,7 @@ impl IncidentReport {
             .and_then(|count| u64::try_from(count).ok())
             .unwrap_or_default()
             .max(led);
-        let affects_clients = 0 < opened.leaders_to_replace();
+        let affects_clients = opened.leaders_to_replace() > 0;
         let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
         let mut response = response(until_kafka_helped(records));
         // If a disk hangs, writes stop when the broker begins to lag. It answers until all its
@@ -311,7 +311,7 @@ impl IncidentReport {
         match &self.response {
             IncidentResponse::MovedLeadership {
                 after: Some(after), ..
-            } if 0 < self.partitions_led => Some(*after),
+            } if self.partitions_led > 0 => Some(*after),
             IncidentResponse::MovedLeadership { .. } => None,
             _ => self.outage_without_tanist(now_wall_ms),
         }

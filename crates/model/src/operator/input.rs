@@ -89,7 +89,7 @@ impl FromStr for Reason {
         if text.is_empty() {
             return bad("a reason: give one in a few words");
         }
-        if REASON_CHARS_MAX < text.chars().count() {
+        if text.chars().count() > REASON_CHARS_MAX {
             return bad("a reason of at most 500 characters");
         }
         if text.chars().any(char::is_control) {

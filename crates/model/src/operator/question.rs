@@ -104,7 +104,7 @@ impl FromStr for WhyQuestion {
     type Err = QuestionError;
 
     fn from_str(text: &str) -> Result<Self, QuestionError> {
-        if QUESTION_BYTES_MAX < text.len() {
+        if text.len() > QUESTION_BYTES_MAX {
             return Err(QuestionError::TooLong);
         }
         let mut question = Self::default();

@@ -261,7 +261,7 @@ impl Statement {
             // can be lost.
             Self::InSync {
                 records_behind_max, ..
-            } if 0 < *records_behind_max => Sign::Neutral,
+            } if *records_behind_max > 0 => Sign::Neutral,
             Self::Unreachable { .. }
             | Self::ReachableAgain { .. }
             | Self::GrayFailure { .. }

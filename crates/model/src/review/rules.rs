@@ -78,7 +78,7 @@ impl FromStr for HouseRule {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let text = text.trim();
         if text.is_empty()
-            || RULE_CHARS_MAX < text.chars().count()
+            || text.chars().count() > RULE_CHARS_MAX
             || text.chars().any(char::is_control)
         {
             let wanted = "a house rule: write one line of 1 to 300 characters";
@@ -114,7 +114,7 @@ impl ListItem for HouseRule {
         };
         let rules: Vec<Self> =
             serde_json::from_value(written).map_err(|error| error.to_string())?;
-        if RULES_MAX < rules.len() {
+        if rules.len() > RULES_MAX {
             Err(format!("write at most {RULES_MAX} rules"))
         } else {
             Ok(rules)

@@ -207,7 +207,7 @@ impl Memory {
         features.extend(words.windows(2).map(|pair| format!("p{}", pair.join(" "))));
         for word in words
             .iter()
-            .filter(|word| !word.starts_with('{') && 3 < word.len())
+            .filter(|word| !word.starts_with('{') && word.len() > 3)
         {
             let letters: Vec<char> = format!("^{word}$").chars().collect();
             features.extend(
@@ -273,7 +273,7 @@ impl Memory {
         for (similarity, known) in rated
             .into_iter()
             .take(COMPARED_MAX)
-            .take_while(|(similarity, _)| SIMILAR_MIN <= *similarity)
+            .take_while(|(similarity, _)| *similarity >= SIMILAR_MIN)
         {
             let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else {
                 continue;

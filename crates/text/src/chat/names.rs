@@ -57,9 +57,9 @@ fn distance(wanted: &str, topic: &str) -> Option<usize> {
     }
     let edits = strsim::osa_distance(wanted, &topic);
     // A third of the letters may be wrong. Long names are often shortened to one of their parts.
-    let is_part = 3 <= wanted.len() && topic.split(['.', '-', '_']).any(|part| part == wanted);
+    let is_part = wanted.len() >= 3 && topic.split(['.', '-', '_']).any(|part| part == wanted);
     let is_start =
-        3 <= wanted.len() && (topic.starts_with(wanted) || wanted.starts_with(topic.as_str()));
+        wanted.len() >= 3 && (topic.starts_with(wanted) || wanted.starts_with(topic.as_str()));
     if is_part || is_start {
         return Some(edits.min(2));
     }

@@ -43,7 +43,7 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
         ));
         text.push(&labelled(rows(one), style));
     }
-    let more = (0 < view.more_topics).then(|| {
+    let more = (view.more_topics > 0).then(|| {
         format!(
             "Not shown: {} with such problems.",
             count_text(view.more_topics, "more topic")

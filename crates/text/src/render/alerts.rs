@@ -461,7 +461,7 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
     }
     let led = partitions.leader_unreachable;
     let set = &partitions.under_min_isr;
-    let unreachable = (0 < led).then(|| {
+    let unreachable = (led > 0).then(|| {
         format!(
             "clients cannot reach the leader of {}",
             count_text(led, "partition")
@@ -482,7 +482,7 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
 
 /// Names the partitions if there are only a few.
 fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> String {
-    if NAMED_PARTITIONS_MAX < partitions.len() {
+    if partitions.len() > NAMED_PARTITIONS_MAX {
         return count_text(partitions.len(), "partition");
     }
     let names = names_of(partitions, topology);
@@ -536,8 +536,8 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
                 .collect();
             problems.join(", and ")
         }
-        _ if 1 < down => format!("{} are down", names(&is_down)),
-        _ if 0 < down => format!("{} is down", names(&is_down)),
+        _ if down > 1 => format!("{} are down", names(&is_down)),
+        _ if down > 0 => format!("{} is down", names(&is_down)),
         Some(first) if first.kind == FindingKind::Unknown => {
             format!(
                 "the Tanist nodes cannot judge {}",
@@ -822,7 +822,7 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
     let stops_often = |broker: &FailedBroker| {
-        2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive
+        broker.failures > 2 && broker.kind == FindingKind::BrokerUnresponsive
     };
     let must_start = |broker: &&&FailedBroker| {
         is_down(broker.kind)
@@ -893,7 +893,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         ));
     }
     let at_min_isr = outage.partitions.at_min_isr.len();
-    if 0 < at_min_isr {
+    if at_min_isr > 0 {
         let has = if at_min_isr == 1 { "has" } else { "have" };
         steps.push(text!(
             "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
@@ -1050,7 +1050,7 @@ pub fn no_copy_to_spare(
             actions::risks()
         ));
     }
-    let is_many = NAMED_PARTITIONS_MAX < partitions.len();
+    let is_many = partitions.len() > NAMED_PARTITIONS_MAX;
     let subject = if is_many {
         risks::partitions(topics)
     } else {
@@ -1129,7 +1129,7 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
         mode,
     } = *loss;
     let mut details: Vec<Text> = Vec::new();
-    if 0 < with_one_replica {
+    if with_one_replica > 0 {
         let last = count_text(with_one_replica, "partition");
         details.push(text!(
             "Only one replica is left of {last}. If its disk fails, all their records are lost."

@@ -88,7 +88,7 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
         1 => "At the present traffic".to_owned(),
         times => format!("At {times} times the present traffic"),
     };
-    if 0 < view.traffic.new_topic_bytes_per_s {
+    if view.traffic.new_topic_bytes_per_s > 0 {
         let bytes = bytes_text(view.traffic.new_topic_bytes_per_s);
         traffic +=
             &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
@@ -121,7 +121,7 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
         let percent = disk
             .forecast?
             .percent_then
-            .filter(|percent| FULL_PERCENT <= *percent)?;
+            .filter(|percent| *percent >= FULL_PERCENT)?;
         Some((disk.broker, percent))
     });
     match (first.forecast, too_full) {

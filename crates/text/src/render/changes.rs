@@ -281,7 +281,7 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
         let partitions: PartitionSet = partitions.into_iter().collect();
         lines.push(text!("{what}: {}", topics.partitions(&partitions)));
     }
-    if 0 < rest {
+    if rest > 0 {
         lines.push(text!(
             "and {} (all of them: -o json)",
             count_text(rest, "more move")
@@ -343,10 +343,10 @@ fn setting_text(name: &str, value: &str) -> String {
     let number = value.parse::<u64>().ok();
     let setting = topic_setting(name).or_else(|| Some(&broker_setting(name)?.setting));
     match (setting.map(|setting| setting.values), number) {
-        (Some(ValidValues::Time { .. }), Some(ms)) if 1000 <= ms => {
+        (Some(ValidValues::Time { .. }), Some(ms)) if ms >= 1000 => {
             format!("{shown} ms ({})", duration_text(Duration::from_millis(ms)))
         }
-        (Some(ValidValues::Bytes { .. }), Some(bytes)) if 1_000_000 <= bytes => {
+        (Some(ValidValues::Bytes { .. }), Some(bytes)) if bytes >= 1_000_000 => {
             format!("{shown} bytes ({})", bytes_text(bytes))
         }
         (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-1" => {
@@ -388,7 +388,7 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
     let mut lines = vec![copy];
     if let Some((broker, bytes)) = preview
         .busiest_broker
-        .filter(|(_, bytes)| 1_000_000 <= *bytes)
+        .filter(|(_, bytes)| *bytes >= 1_000_000)
     {
         lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
     }
@@ -489,7 +489,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
         (Some(lowest), Some(highest)) => format!("; min.insync.replicas is {lowest} to {highest}"),
         _ => String::new(),
     };
-    let at_least = if 1 < topics.len() { "at least " } else { "" };
+    let at_least = if topics.len() > 1 { "at least " } else { "" };
     let leaders = plan.preview.leaders_percent.map(|(before, after)| {
         format!("; the broker with the most leaders has {after} % of the mean, now {before} %")
     });

@@ -30,7 +30,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
                 actions::list_changes()
             ),
         };
-        return (in_maintenance && 0 < led).then(|| {
+        return (in_maintenance && led > 0).then(|| {
             text!(
                 "{broker} still leads {}{}",
                 count_text(led, "partition"),

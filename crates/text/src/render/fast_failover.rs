@@ -93,7 +93,7 @@ pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
         ..
     } = incident;
     let mut clauses = Vec::new();
-    if 0 < *lost_replicas {
+    if *lost_replicas > 0 {
         clauses.push(format!(
             "{broker} has lost its replica of {}",
             count_text(*lost_replicas, "partition")

@@ -349,7 +349,7 @@ fn ranges_text<T: PartialEq>(
                 }
             }),
     );
-    if 0 < left_out {
+    if left_out > 0 {
         text.push_str(&format!(" and {left_out} more"));
     }
     if text.is_empty() {
@@ -400,10 +400,10 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let mut column = indent.len();
     for (index, word) in unbroken_parts(&line).iter().enumerate() {
         let length = word.plain().chars().count();
-        if 0 < index && width < column + 1 + length {
+        if index > 0 && width < column + 1 + length {
             text += &format!("\n{indent}  ");
             column = indent.len() + 2;
-        } else if 0 < index {
+        } else if index > 0 {
             text += " ";
             column += 1;
         }
@@ -425,9 +425,9 @@ fn unbroken_parts(line: &Text) -> Vec<Text> {
             continue;
         };
         for (index, piece) in plain.split(' ').enumerate() {
-            if 0 < index && is_quoted {
+            if index > 0 && is_quoted {
                 word += " ";
-            } else if 0 < index {
+            } else if index > 0 {
                 words.push(std::mem::take(&mut word));
             }
             word += piece;

@@ -160,7 +160,7 @@ pub fn headline(view: &GroupsView) -> String {
 /// Says which groups Tanist cannot see, and what to do about it.
 pub fn blind_spots(view: &GroupsView) -> Vec<String> {
     let mut lines = Vec::new();
-    if 0 < view.denied {
+    if view.denied > 0 {
         let groups = count_text(view.denied, "group");
         lines.push(format!(
             "Kafka hides {groups} from Tanist. `tanist doctor --acls` shows how to grant the \
@@ -210,7 +210,7 @@ pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
         format!("Tanist cannot tell how far {name} is behind.")
     } else if group.state == GroupState::Empty && progress.lag.records == 0 {
         format!("{name} has no members, and no records wait for it.")
-    } else if NOTABLE_LAG <= progress.lag.time {
+    } else if progress.lag.time >= NOTABLE_LAG {
         format!(
             "{name} has a lag of {}, too little to count as behind.",
             lag_time(progress)
@@ -651,7 +651,7 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
         group
             .retention
             .as_ref()
-            .is_some_and(|risk| 0 < risk.lost_records)
+            .is_some_and(|risk| risk.lost_records > 0)
     });
     let deletes = if has_lost {
         "deletes"

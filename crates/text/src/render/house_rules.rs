@@ -99,7 +99,7 @@ fn topics_line(topics: &BTreeSet<TopicId>, topology: &Topology) -> Option<String
         .take(TOPICS_MAX)
         .map(|topic| escape(&topic.name));
     let more = topics.len().saturating_sub(TOPICS_MAX);
-    let rest = (0 < more).then(|| format!("and {}", count_text(more, "more topic")));
+    let rest = (more > 0).then(|| format!("and {}", count_text(more, "more topic")));
     (!topics.is_empty()).then(|| format!("Topics: {}", join_commas(names.chain(rest))))
 }
 

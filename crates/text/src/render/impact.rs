@@ -222,7 +222,7 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
     } = view;
     let lent: u32 = led_by.values().sum();
     let borrowed: u32 = leads_for.values().sum();
-    let why: Text = if led < mean && 0 < lent {
+    let why: Text = if led < mean && lent > 0 {
         let lead = if led_by.len() == 1 { "leads" } else { "lead" };
         text!(
             "{lent} others belong to it, and {} {lead} them: they return to it when it has been \

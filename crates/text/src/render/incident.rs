@@ -182,7 +182,7 @@ fn headline(report: &IncidentReport) -> String {
     let result = match &report.response {
         IncidentResponse::MovedLeadership {
             after: Some(after), ..
-        } if 0 < report.partitions_led => {
+        } if report.partitions_led > 0 => {
             format!("its {led} had new leaders after {}", duration_text(*after))
         }
         IncidentResponse::MovedLeadership { .. } => "other brokers have taken over".to_owned(),

@@ -311,7 +311,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             let leads = view
                 .brokers
                 .iter()
-                .any(|listed| listed.id == *broker && 0 < listed.partitions_led);
+                .any(|listed| listed.id == *broker && listed.partitions_led > 0);
             let help = if leads {
                 " If its disk hangs, stop it, so that other brokers lead its partitions."
             } else {

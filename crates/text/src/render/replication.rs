@@ -185,7 +185,7 @@ fn partitions_summary(counts: &PartitionCounts) -> String {
             ),
         ),
     ];
-    let problems = problems.into_iter().filter(|(count, _)| 0 < *count);
+    let problems = problems.into_iter().filter(|(count, _)| *count > 0);
     let problems: Vec<String> = problems
         .map(|(count, text)| format!("{count} {text}"))
         .collect();
@@ -233,10 +233,10 @@ pub fn problem_text(partition: &PartitionView) -> Option<&'static str> {
 /// Names the replicas that are not in sync or lag.
 fn behind(partition: &PartitionView) -> String {
     let is_behind = |replica: &&ReplicaView| {
-        !replica.in_sync || replica.lag.is_some_and(|lag| LAGGING_AFTER <= lag.time)
+        !replica.in_sync || replica.lag.is_some_and(|lag| lag.time >= LAGGING_AFTER)
     };
     let replica_text = |replica: &ReplicaView| match replica.lag {
-        Some(lag) if 0 < lag.records => format!("{} ({})", replica.broker, lag_text(lag)),
+        Some(lag) if lag.records > 0 => format!("{} ({})", replica.broker, lag_text(lag)),
         Some(_) => replica.broker.to_string(),
         None => format!("{} (lag unknown)", replica.broker),
     };

@@ -155,7 +155,7 @@ fn period(span: Duration) -> String {
     ];
     let (size, unit) = units
         .into_iter()
-        .find(|(size, _)| ms.is_multiple_of(*size) && 0 < ms)
+        .find(|(size, _)| ms.is_multiple_of(*size) && ms > 0)
         .unwrap_or((1, "millisecond"));
     let count = ms / size;
     format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
@@ -171,7 +171,7 @@ fn size(bytes: u64) -> String {
     ];
     let found = units
         .into_iter()
-        .find(|(size, _)| bytes.is_multiple_of(*size) && 0 < bytes);
+        .find(|(size, _)| bytes.is_multiple_of(*size) && bytes > 0);
     found.map_or_else(
         || format!("{bytes} bytes"),
         |(size, unit)| format!("{} {unit}", bytes / size),

@@ -125,7 +125,7 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
             lag,
         } => {
             let lag = lag
-                .filter(|lag| 0 < lag.records)
+                .filter(|lag| lag.records > 0)
                 .map(|lag| format!(" ({} behind)", lag_text(lag)));
             text!(
                 "{other} is not in sync with {} that {broker} also has: {}{}",

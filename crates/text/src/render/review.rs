@@ -204,11 +204,11 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
     ];
     let advice = [
         (
-            0 < result.reviews.not_approved(),
+            result.reviews.not_approved() > 0,
             "It can hold back good failbacks and changes.".to_owned(),
         ),
         (
-            0 < result.reviews.missed(),
+            result.reviews.missed() > 0,
             "Its approval of a plan means little.".to_owned(),
         ),
         (
@@ -221,7 +221,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
         ),
         (!result.calls_tools, "Leave llm.chat off.".to_owned()),
         (
-            timeout < slowest,
+            slowest > timeout,
             format!(
                 "Plans wait only {} for a review: raise llm.timeout.",
                 duration_text(timeout)

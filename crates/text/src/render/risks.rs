@@ -40,7 +40,7 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
         1 => "1 risk\n".to_owned(),
         several => format!("{several} risks, the worst first\n"),
     };
-    if OLD_METADATA < view.metadata_age {
+    if view.metadata_age > OLD_METADATA {
         let age = duration_text(view.metadata_age);
         let line = text!(
             "This answer is {age} old, because this node cannot read Kafka's metadata: see `{}`.",
@@ -367,7 +367,7 @@ fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> Text {
             internal,
         }))
     };
-    let first = if TOPICS_MAX < topics.len() {
+    let first = if topics.len() > TOPICS_MAX {
         ", first to the largest topics"
     } else {
         ""

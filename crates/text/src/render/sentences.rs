@@ -175,7 +175,7 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
             racks,
         } => {
             let what = count_text(*unreachable, "broker");
-            let why = if *limit < *unreachable {
+            let why = if *unreachable > *limit {
                 format!("and the limit is {limit}")
             } else {
                 let racks = join_and(racks.iter().map(|rack| escape(&rack.0)));
@@ -568,7 +568,7 @@ pub(super) fn evidence(finding: &Finding) -> String {
             count_text(partitions, "partition")
         )),
     }
-    if 1 < finding.unreachable_brokers {
+    if finding.unreachable_brokers > 1 {
         text.push_str(&format!(
             "; {} are unreachable at once",
             count_text(finding.unreachable_brokers, "broker")

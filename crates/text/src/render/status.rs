@@ -211,8 +211,8 @@ fn at_risk(
         )
     };
     let parts = [
-        (0 < no_copy_to_spare).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
-        (0 < one_replica).then(|| format!("{} only one replica", have(one_replica))),
+        (no_copy_to_spare > 0).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
+        (one_replica > 0).then(|| format!("{} only one replica", have(one_replica))),
     ];
     let parts = join_and(parts.into_iter().flatten());
     (!parts.is_empty()).then(|| {
@@ -494,7 +494,7 @@ fn failed_log_dirs(view: &StatusView) -> Vec<String> {
     let failed = view
         .brokers
         .iter()
-        .filter_map(|broker| Some((broker.id, broker.failed_log_dirs.filter(|dirs| 0 < *dirs)?)));
+        .filter_map(|broker| Some((broker.id, broker.failed_log_dirs.filter(|dirs| *dirs > 0)?)));
     failed
         .map(|(id, dirs)| {
             format!(

@@ -71,7 +71,7 @@ pub(super) fn incident_timeline(
             .flat_map(|choice| choice_lines(choice, &names));
         lines.extend(shown.map(|line| text!("  {line}")));
     }
-    if TIMELINE_CHOICES_MAX < choices.len() {
+    if choices.len() > TIMELINE_CHOICES_MAX {
         let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
         lines.push(text!(
             "    and {more} of partitions: see `tanist audit show NUMBER` for the decision"

@@ -71,7 +71,7 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
     if view
         .brokers
         .iter()
-        .any(|broker| 0 < broker.now.partitions && broker.now.bytes_in_per_s.is_none())
+        .any(|broker| broker.now.partitions > 0 && broker.now.bytes_in_per_s.is_none())
     {
         text += "The traffic is not known yet: Tanist measures it during its first minute.\n";
     }
@@ -219,7 +219,7 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
         )
     }));
     lines.extend(about_fault(view));
-    if 0 < view.unread_replicas {
+    if view.unread_replicas > 0 {
         lines.push(text!(
             "The leaders are not certain, because Tanist has not read the log ends of {} yet. \
              Ask again in a few seconds.",
@@ -392,7 +392,7 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
                 [outage.without_tanist, outage.others].map(outage_text),
             ));
         }
-        if outage.connected != outage.acks_all && 0 < view.leaders_lost() {
+        if outage.connected != outage.acks_all && view.leaders_lost() > 0 {
             let times = [outage.connected_without_tanist(), outage.connected];
             rows.push(row("Connected producers wait", times.map(outage_text)));
         }
@@ -462,7 +462,7 @@ pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
         );
     }
     let more: usize = groups.skip(DECISIONS_MAX).map(<[_]>::len).sum();
-    lines.extend((0 < more).then(|| {
+    lines.extend((more > 0).then(|| {
         text!(
             "The decisions about {} follow.",
             count_text(more, "more broker")
@@ -548,7 +548,7 @@ fn broker_rows(view: &WhatIfView) -> Vec<[String; 5]> {
 /// Returns the number of partitions, and what clients write to them: "12 (3.4 MB/s)".
 fn load_text(load: LeaderLoad) -> String {
     match load.bytes_in_per_s {
-        Some(bytes) if 0 < load.partitions => {
+        Some(bytes) if load.partitions > 0 => {
             format!("{} ({}/s)", load.partitions, bytes_text(bytes))
         }
         Some(_) | None => load.partitions.to_string(),
@@ -563,7 +563,7 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
         .count();
     let happens = fault_text(view.fault);
     match view.failures.first() {
-        Some(worst) if 0 < stopping => format!(
+        Some(worst) if stopping > 0 => format!(
             "{stopping} of {} single failures {} partitions. The worst is if {} {happens}.",
             view.failures.len(),
             if stopping == 1 { "stops" } else { "stop" },

@@ -136,7 +136,7 @@ pub fn why(
     } else {
         AnswerFound::Yes
     };
-    if reply.detail == Detail::Short && SHORT_LINES_MAX < reply.lines.len() {
+    if reply.detail == Detail::Short && reply.lines.len() > SHORT_LINES_MAX {
         reply.lines.truncate(SHORT_LINES_MAX);
         reply.has_details = true;
     }
@@ -231,7 +231,7 @@ fn explain_broker(
     if let Some(older) = incidents
         .len()
         .checked_sub(SHOWN_INCIDENTS_MAX)
-        .filter(|older| 0 < *older)
+        .filter(|older| *older > 0)
     {
         reply.add_detail(text!(
             "{older} older incidents: see `{}`, then `{}`",

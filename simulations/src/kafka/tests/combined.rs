@@ -220,7 +220,7 @@ fn controller_cut_isolates_a_standby_but_not_the_active_one() {
     lab.inject("controller-cut b2");
     lab.run(secs(3.0));
     assert_eq!(active(&lab), Some(ControllerId(1)));
-    assert!(4 <= metadata_lag(&mut lab, 2));
+    assert!(metadata_lag(&mut lab, 2) >= 4);
     lab.inject("kill b3");
     assert_eq!(
         active(&lab),

@@ -83,7 +83,7 @@ fn requests_of(partitions: u32) -> Vec<Duration> {
         .filter_map(Run::request)
         .collect();
     took.sort_unstable();
-    assert!(10 <= took.len(), "{took:?}");
+    assert!(took.len() >= 10, "{took:?}");
     took
 }
 
@@ -187,7 +187,7 @@ fn admin_request_times_match_recordings() {
     let model = admin_request_time(FEW);
     // The slowest of a few runs is random, so allow 10 % more.
     assert!(
-        least <= model.0 && model.1 <= most * 11 / 10,
+        model.0 >= least && model.1 <= most * 11 / 10,
         "{model:?} is not within {least:?} to {most:?}"
     );
     let modelled = middle(model);
@@ -212,7 +212,7 @@ fn return_after_controller_cut_matches_recordings() {
         + timing::FETCH_RETRY.1
         + timing::ISR_CHANGE_REQUEST.1;
     let returned = took(InitialState::ControllerCut, ReadingStage::Returned);
-    assert!(50 <= returned.len(), "{returned:?}");
+    assert!(returned.len() >= 50, "{returned:?}");
     for (kafka, action, duration) in &returned {
         let range = DurationClass::from_span(earliest)..=DurationClass::from_span(latest);
         assert!(
@@ -239,7 +239,7 @@ fn controlled_shutdown_time_matches_recordings() {
     let latest =
         timing::SHUTDOWN_RETRY + interval * 2 + timing::METADATA_DELAY.1 + timing::HEARTBEAT.1;
     let granted = took(InitialState::Terminated, ReadingStage::Before);
-    assert!(50 <= granted.len(), "{granted:?}");
+    assert!(granted.len() >= 50, "{granted:?}");
     for (kafka, action, duration) in &granted {
         let range = DurationClass::from_span(earliest)..=DurationClass::from_span(latest);
         assert!(
@@ -279,7 +279,7 @@ fn session_expiry_matches_recordings() {
             );
             count += 1;
         }
-        assert!(20 <= count, "{arms:?}: {count} runs");
+        assert!(count >= 20, "{arms:?}: {count} runs");
     }
 }
 
@@ -317,7 +317,7 @@ fn restart_time_matches_recordings() {
         timing::ISR_CHANGE_REQUEST,
     ]);
     let started = took(InitialState::Unregistered, ReadingStage::Restarted);
-    assert!(60 <= started.len(), "{started:?}");
+    assert!(started.len() >= 60, "{started:?}");
     for (kafka, action, duration) in started {
         assert_eq!(
             duration,
@@ -334,7 +334,7 @@ fn time_until_a_fenced_broker_returns_matches_recordings() {
     let latest =
         timing::RESUME_DELAY.1 + timing::METADATA_DELAY.1 + fetched + timing::ISR_CHANGE_REQUEST.1;
     let returned = took(InitialState::Fenced, ReadingStage::Returned);
-    assert!(50 <= returned.len(), "{returned:?}");
+    assert!(returned.len() >= 50, "{returned:?}");
     for (kafka, action, duration) in returned {
         assert_eq!(
             duration,
@@ -360,7 +360,7 @@ fn catch_up_rate_matches_recordings() {
     let longest = requests_of(FEW).into_iter().max().unwrap();
     for (kafka, recording) in recordings() {
         let lines: Vec<&CellRecord> = recording.cells.values().filter(copies).collect();
-        assert!(10 <= lines.len(), "{kafka}: {} partitions", lines.len());
+        assert!(lines.len() >= 10, "{kafka}: {} partitions", lines.len());
         for line in &lines {
             let took = stage_record(line, ReadingStage::Returned)
                 .map(|stage_record| &stage_record.waits[..]);

@@ -37,7 +37,7 @@ fn forecast_matches_what_happens_after_the_failure() {
             taken
         };
         // Some clusters already have a dead broker, or a leader whose followers cannot fetch.
-        if 2 < alive.len() && rng.true_with_permille(400) {
+        if alive.len() > 2 && rng.true_with_permille(400) {
             let dead = take(&mut rng, &mut alive);
             lab.inject(&format!("kill {dead}"));
         }

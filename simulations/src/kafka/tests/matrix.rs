@@ -158,7 +158,7 @@ fn tolerance(cell: &Cell) -> (Duration, Duration) {
 
 /// Returns how long the recording machine needed for this cell, in tenths of the model's time.
 fn slowness((_, _, action, _, partitions): &Cell) -> u32 {
-    let recorded_later = 500 < *partitions || action == "elect-fence";
+    let recorded_later = *partitions > 500 || action == "elect-fence";
     if recorded_later { SLOWER } else { AS_SLOW }
 }
 

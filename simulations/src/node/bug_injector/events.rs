@@ -38,7 +38,7 @@ impl BugInjector {
                     fact: Fact::Topology(_),
                     ..
                 }),
-            ) if STALE_TOPOLOGY_AFTER_EVENTS < self.events_seen => Vec::new(),
+            ) if self.events_seen > STALE_TOPOLOGY_AFTER_EVENTS => Vec::new(),
             (InjectedBug::SkipsRecords, event @ Event::Committed { .. }) => {
                 self.events_seen = self.events_seen.wrapping_add(1);
                 let skips = self.me == NodeId(2)

@@ -329,7 +329,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     watch.observations.clear();
     let now = crate::adapters::clock::timestamp();
     watch
-        .until(|observation| (Duration::from_secs(1) <= observation.at.since(now)).then_some(()))
+        .until(|observation| (observation.at.since(now) >= Duration::from_secs(1)).then_some(()))
         .await;
     let last = watch.observations.iter().rposition(|observation| {
         matches!(
@@ -360,7 +360,7 @@ async fn hanging_broker_does_not_delay_probes_of_others() {
         .iter()
         .filter_map(|observation| answered(observation, 1))
         .collect();
-    assert!(4 < times.len(), "{times:?}");
+    assert!(times.len() > 4, "{times:?}");
     assert!(
         times
             .windows(2)

@@ -98,7 +98,7 @@ impl Operation {
 impl Connection {
     /// Lists the registered brokers.
     pub async fn cluster(&self, within: Duration) -> Result<Answer<ClusterView>, WireError> {
-        let include_fenced = 2 <= self.version(Api::DescribeCluster)?;
+        let include_fenced = self.version(Api::DescribeCluster)? >= 2;
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(include_fenced);
         self.call(Api::DescribeCluster, &request, decode, within)
             .await
@@ -163,7 +163,7 @@ fn read(reader: &mut Reader, version: i16) -> Result<Decoded<(ClusterView, Allow
     let _endpoint_type = reader.i8()?;
     let cluster_id = reader.string()?;
     let controller = reader.node_id_or_none()?;
-    let includes_fenced = 2 <= version;
+    let includes_fenced = version >= 2;
     let nodes = reader.array(11, |r| {
         let id = r.i32()?;
         let host = r.string()?;

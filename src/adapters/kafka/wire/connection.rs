@@ -271,7 +271,7 @@ impl Connection {
         within: Duration,
     ) -> Result<Answer<Features>, WireError> {
         let mut request = ApiVersionsRequest::default();
-        if 3 <= version {
+        if version >= 3 {
             // The broker refuses empty names. They appear in its metrics.
             request = request
                 .with_client_software_name(StrBytes::from_static_str("tanist"))
@@ -330,7 +330,7 @@ impl Connection {
             read_answer(api, version, answer, decode).map_err(|what| self.malformed(api, what))?;
         let throttled_for = u64::try_from(decoded.throttle_ms)
             .ok()
-            .filter(|ms| 0 < *ms)
+            .filter(|ms| *ms > 0)
             .map(Duration::from_millis);
         let message = decoded.message.filter(|text| !text.is_empty());
         match decoded.error {
@@ -497,7 +497,7 @@ pub(super) fn read_answer<T>(
 ) -> Result<Decoded<T>, Malformed> {
     let mut reader = Reader::new(bytes);
     let flexible =
-        ApiKey::try_from(api.key()).is_ok_and(|key| 1 <= key.response_header_version(version));
+        ApiKey::try_from(api.key()).is_ok_and(|key| key.response_header_version(version) >= 1);
     if flexible {
         reader.tags()?;
     }

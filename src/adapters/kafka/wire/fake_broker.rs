@@ -96,7 +96,7 @@ impl Peer {
             .stream
             .read(&mut ignored)
             .await
-            .is_ok_and(|read| 0 < read)
+            .is_ok_and(|read| read > 0)
         {}
     }
 }

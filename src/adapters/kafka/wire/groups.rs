@@ -118,7 +118,7 @@ pub(super) fn decode_groups(
         let name = r.string()?;
         let protocol_type = r.string()?;
         let state = r.string()?;
-        let group_type = if 5 <= version {
+        let group_type = if version >= 5 {
             r.string()?.to_lowercase()
         } else {
             String::new()
@@ -190,7 +190,7 @@ pub(super) fn decode_commits(
                     (
                         TopicPartition::new(&topic, partition),
                         offset,
-                        (0 <= epoch).then_some(epoch),
+                        (epoch >= 0).then_some(epoch),
                     )
                 }))
             })?;

@@ -300,7 +300,7 @@ impl Link {
         if length < CORRELATION_BYTES {
             return Err(self.violation("an answer has no correlation ID"));
         }
-        if self.frame_bytes_max < length {
+        if length > self.frame_bytes_max {
             return Err(self.violation("an answer is longer than the limit"));
         }
         Ok(Some(length))

@@ -88,7 +88,7 @@ fn dir(reader: &mut Reader, version: i16) -> Result<LogDir, Malformed> {
     })?;
     let total_bytes = reader.i64_or_none()?;
     let usable_bytes = reader.i64_or_none()?;
-    let cordoned = if 5 <= version {
+    let cordoned = if version >= 5 {
         Some(reader.bool()?)
     } else {
         None

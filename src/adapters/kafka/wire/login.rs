@@ -441,7 +441,7 @@ pub(super) fn decode_authenticate(
     let answer = reader.nullable_bytes()?.unwrap_or_default();
     let lifetime = u64::try_from(reader.i64()?)
         .ok()
-        .filter(|ms| 0 < *ms)
+        .filter(|ms| *ms > 0)
         .map(Duration::from_millis);
     reader.tags()?;
     Ok(Decoded {

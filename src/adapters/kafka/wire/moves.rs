@@ -70,7 +70,7 @@ impl Connection {
                 .with_partitions(partitions)
         });
         let can_forbid_change =
-            FORBIDS_FACTOR_CHANGE_FROM <= self.version(Api::AlterPartitionReassignments)?;
+            self.version(Api::AlterPartitionReassignments)? >= FORBIDS_FACTOR_CHANGE_FROM;
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(within))
             .with_allow_replication_factor_change(
@@ -169,7 +169,7 @@ pub(super) fn decode_reassign(
     version: i16,
 ) -> Result<Decoded<Vec<PartitionOutcome>>, Malformed> {
     let throttle_ms = reader.i32()?;
-    if 1 <= version {
+    if version >= 1 {
         let _allow_replication_factor_change = reader.bool()?;
     }
     let error = ResponseError::try_from_code(reader.i16()?);

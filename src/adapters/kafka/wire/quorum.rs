@@ -61,7 +61,7 @@ impl Connection {
 
 pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
-    let message = if 2 <= version {
+    let message = if version >= 2 {
         reader.nullable_string()?
     } else {
         None
@@ -72,7 +72,7 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
         r.tags()?;
         Ok(partitions)
     })?;
-    let nodes = if 2 <= version {
+    let nodes = if version >= 2 {
         reader.array(6, node)?
     } else {
         Vec::new()
@@ -99,7 +99,7 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
 fn partition(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
     let _index = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
-    let message = if 2 <= version {
+    let message = if version >= 2 {
         reader.nullable_string()?
     } else {
         None
@@ -128,7 +128,7 @@ fn partition(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malfo
 
 fn replica(reader: &mut Reader, version: i16) -> Result<QuorumReplica, Malformed> {
     let id = reader.i32()?;
-    if 2 <= version {
+    if version >= 2 {
         let _directory = reader.uuid()?;
     }
     let log_end_offset = reader.i64_or_none()?;

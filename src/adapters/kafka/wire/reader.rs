@@ -165,12 +165,12 @@ impl Reader {
 
     /// Reads a node ID. -1 means none.
     pub fn node_id_or_none(&mut self) -> Result<Option<i32>, Malformed> {
-        Ok(Some(self.i32()?).filter(|id| 0 <= *id))
+        Ok(Some(self.i32()?).filter(|id| *id >= 0))
     }
 
     /// Reads an offset or time. -1 means unknown.
     pub fn i64_or_none(&mut self) -> Result<Option<i64>, Malformed> {
-        Ok(Some(self.i64()?).filter(|value| 0 <= *value))
+        Ok(Some(self.i64()?).filter(|value| *value >= 0))
     }
 
     pub fn tags(&mut self) -> Result<(), Malformed> {

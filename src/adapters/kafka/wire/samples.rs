@@ -35,9 +35,10 @@ fn ids(values: &[i32]) -> Vec<BrokerId> {
 
 fn sample(api: Api, version: i16, answer: &impl Encodable) -> Sample {
     let mut bytes = BytesMut::new();
-    if 1 <= ApiKey::try_from(api.key())
+    if ApiKey::try_from(api.key())
         .unwrap()
         .response_header_version(version)
+        >= 1
     {
         bytes.extend_from_slice(&[0]);
     }
@@ -150,7 +151,7 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
         .with_high_watermark(40)
         .with_current_voters(vec![replica(101, 41)])
         .with_observers(vec![replica(1, -1)])
-        .with_error_message((2 <= version).then(StrBytes::new));
+        .with_error_message((version >= 2).then(StrBytes::new));
     let topics = vec![
         TopicData::default()
             .with_topic_name(topic("m"))

@@ -230,7 +230,7 @@ fn refresh_delay(lifetime: Duration) -> Duration {
     let most = lifetime.saturating_mul(4) / 5;
     match lifetime
         .checked_sub(REFRESH_BEFORE_EXPIRY)
-        .filter(|early| REFRESH_INTERVAL_MIN <= *early)
+        .filter(|early| *early >= REFRESH_INTERVAL_MIN)
     {
         Some(early) => most.min(early),
         None => most,

@@ -61,7 +61,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
         });
     }
     let mut throttle_ms = 0;
-    let ranges = if 3 <= version {
+    let ranges = if version >= 3 {
         reader.array(7, |r| {
             let range = range(r)?;
             r.tags()?;
@@ -74,7 +74,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
         reader.elements(count, 6, range)?
     };
     features.offered = ranges.into_iter().collect();
-    if 3 <= version {
+    if version >= 3 {
         throttle_ms = reader.i32()?;
         reader.tagged(|tag, value| {
             if tag == 0 {

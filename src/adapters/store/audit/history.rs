@@ -148,7 +148,7 @@ impl History {
         let mut indexes = self.engine.with("find", |tree| {
             indexes(tree, query, self.head, records_max.saturating_add(1))
         })?;
-        let mut more = records_max < indexes.len();
+        let mut more = indexes.len() > records_max;
         indexes.truncate(records_max);
         let mut links = Vec::new();
         let mut page_bytes = 0_usize;
@@ -199,7 +199,7 @@ impl BatchWriter<'_> {
     fn insert(&mut self, key: Vec<u8>, value: &[u8]) -> Result<(), HistoryError> {
         self.batch_bytes = self.batch_bytes.saturating_add(key.len() + value.len());
         self.batch.insert(key, value);
-        if BATCH_BYTES <= self.batch_bytes {
+        if self.batch_bytes >= BATCH_BYTES {
             self.write()
         } else {
             Ok(())

@@ -55,7 +55,7 @@ impl HistoryReader {
         }
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
         incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
-        let has_more = incidents_max < ids.len() || incidents_max < pages.len();
+        let has_more = ids.len() > incidents_max || pages.len() > incidents_max;
         pages.truncate(incidents_max);
         let view = IncidentsView {
             now_wall_ms,
@@ -81,7 +81,7 @@ impl HistoryReader {
             let page = self.store.find(query).await?;
             let oldest = page.links.last().map(|link| link.index);
             for opening in page.links.into_iter().filter_map(decode_entry) {
-                if opening.record.wall_ms < wall_ms || count_max <= ids.len() {
+                if opening.record.wall_ms < wall_ms || ids.len() >= count_max {
                     return Ok(ids);
                 }
                 // Changes have IDs of the same kind.
@@ -91,7 +91,7 @@ impl HistoryReader {
             }
             match oldest
                 .and_then(|index| index.0.checked_sub(1))
-                .filter(|index| page.more && 0 < *index)
+                .filter(|index| page.more && *index > 0)
             {
                 Some(index) => query.to.0 = index,
                 None => return Ok(ids),

@@ -227,11 +227,11 @@ async fn measure(
             trio.approve_pending().await?;
         }
         let stats = [load.stats(), java.stats(began_wall_ms)?];
-        if stats.iter().any(|stats| OUTAGE_MIN <= stats.silent_for) {
+        if stats.iter().any(|stats| stats.silent_for >= OUTAGE_MIN) {
             waited_at = clock::now();
         }
         // A slow broker stops no producer, and its ticket comes after a minute.
-        let is_over = WORKS_AGAIN_AFTER <= waited_at.elapsed() && fault != BrokerFault::Slow;
+        let is_over = waited_at.elapsed() >= WORKS_AGAIN_AFTER && fault != BrokerFault::Slow;
         if is_over || environment.watch_time <= began.elapsed() {
             break stats;
         }

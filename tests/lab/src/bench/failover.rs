@@ -213,7 +213,7 @@ fn group_by_requirements(mut remaining: Vec<PlannedRun>) -> Vec<PlannedRun> {
     while let Some(requirements) = remaining.first().map(PlannedRun::requirements) {
         let mut free = RUNS_PER_CLUSTER;
         let (group, later): (Vec<_>, _) = remaining.into_iter().partition(|planned_run| {
-            let taken = 0 < free && planned_run.requirements() == requirements;
+            let taken = free > 0 && planned_run.requirements() == requirements;
             free -= u32::from(taken);
             taken
         });
@@ -288,7 +288,7 @@ mod tests {
     fn stored_results_contain_runs_of_kafka_alone() {
         results::parse::<FailoverMeasurement>(STORED_RESULTS).unwrap();
         let baseline = kafka_baseline(6).unwrap();
-        assert!(Duration::from_secs(5) < baseline, "{baseline:?}");
+        assert!(baseline > Duration::from_secs(5), "{baseline:?}");
         assert_eq!(kafka_baseline(7), None);
     }
 

@@ -97,7 +97,7 @@ impl ProducerContext for DeliveryRecorder {
         let mut deliveries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
             Ok(message) => {
-                let offset = Some(message.offset()).filter(|offset| 0 <= *offset);
+                let offset = Some(message.offset()).filter(|offset| *offset >= 0);
                 deliveries.acknowledged.insert(
                     sent.0,
                     RecordLocation {
@@ -423,7 +423,7 @@ mod tests {
             load.join().unwrap();
         });
         let acknowledged = acknowledged(&deliveries);
-        assert!(20 <= acknowledged.len(), "{acknowledged:?}");
+        assert!(acknowledged.len() >= 20, "{acknowledged:?}");
         let stored = read_ids(&options, &acknowledged);
         assert_eq!(
             acknowledged.difference(&stored).collect::<Vec<_>>(),

@@ -165,7 +165,7 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
             .iter()
             .filter(|partition| partition.topic == topic)
             .count();
-        if let Some(chosen) = choice.chosen.filter(|_| 0 < partitions) {
+        if let Some(chosen) = choice.chosen.filter(|_| partitions > 0) {
             *leads.entry(chosen).or_default() += partitions;
         }
     }

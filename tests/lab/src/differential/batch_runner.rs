@@ -216,7 +216,7 @@ impl BatchRun<'_> {
             .collect();
         let deadline = clock::now() + CREATE_TIMEOUT;
         while !self.all_brokers_list(&wanted).await {
-            if deadline <= clock::now() {
+            if clock::now() >= deadline {
                 return Err(failed("not in sync everywhere in time".to_owned()));
             }
             time::sleep(POLL_INTERVAL).await;
@@ -306,7 +306,7 @@ impl BatchRun<'_> {
             if refused.is_empty() {
                 return Ok(());
             }
-            if deadline <= clock::now() {
+            if clock::now() >= deadline {
                 return Err(failed(format!("{refused:?}")));
             }
             names = refused

@@ -142,7 +142,7 @@ fn decode_body(reader: &mut Reader, kind: u32, version: u32) -> Result<MetadataR
 
 fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malformed> {
     let broker = BrokerId(reader.i32()?);
-    if 2 <= version {
+    if version >= 2 {
         let _is_migrating = reader.bool()?;
     }
     let _incarnation = reader.uuid()?;
@@ -162,7 +162,7 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
     })?;
     let _rack = reader.nullable_string()?;
     let fenced = reader.bool()?;
-    let shutting_down = if 1 <= version { reader.bool()? } else { false };
+    let shutting_down = if version >= 1 { reader.bool()? } else { false };
     reader.tags()?;
     Ok(MetadataRecord::RegisterBroker {
         broker,
@@ -211,7 +211,7 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
     let leader = reader.node_id_or_none()?.map(BrokerId);
     let leader_epoch = reader.i32()?;
     let _partition_epoch = reader.i32()?;
-    if 1 <= version {
+    if version >= 1 {
         reader.array(16, Reader::uuid)?;
     }
     let mut elr = Vec::new();
@@ -255,7 +255,7 @@ fn partition_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
             1 => {
                 let leader = r.i32()?;
                 change.leader = (leader != LEADER_UNCHANGED)
-                    .then_some(Some(BrokerId(leader)).filter(|id| 0 <= id.0));
+                    .then_some(Some(BrokerId(leader)).filter(|id| id.0 >= 0));
             }
             2 => change.replicas = list(r)?,
             3 => change.removing = list(r)?.map(|ids| !ids.is_empty()),

@@ -234,7 +234,7 @@ async fn sample_metadata_lag(
         .map(|id| (id, MetadataLag::NotListed))
         .collect();
     for sample in 0..LAG_SAMPLES {
-        if 0 < sample {
+        if sample > 0 {
             time::sleep(LAG_SAMPLE_INTERVAL).await;
         }
         let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else {

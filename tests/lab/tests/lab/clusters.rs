@@ -224,10 +224,10 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     );
     let gap = report.worst_produce_gap();
     assert!(
-        Duration::from_secs(6) < gap,
+        gap > Duration::from_secs(6),
         "clients must notice the kill for more than 6 s, not {gap:?}"
     );
-    assert!(1_000 < report.acknowledged.len(), "the load was too small");
+    assert!(report.acknowledged.len() > 1_000, "the load was too small");
     let read = final_read(&testbed.cluster, &loaded, &report.acknowledged)
         .await
         .unwrap();

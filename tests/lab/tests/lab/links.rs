@@ -301,7 +301,7 @@ async fn delay_and_bandwidth_limit_slow_down_data() {
     // At 100 kB/s, 60 kB take 600 ms. The link pauses after each chunk of 16 KiB, so the last pause
     // does not count.
     assert!(
-        Duration::from_millis(400) <= began.elapsed(),
+        began.elapsed() >= Duration::from_millis(400),
         "{:?}",
         began.elapsed()
     );

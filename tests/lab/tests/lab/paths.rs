@@ -141,7 +141,7 @@ async fn broker_without_controllers_loses_leadership(cluster: &Cluster, topic: &
         partitions,
         "{FAULTY} must lead all partitions before the fault"
     );
-    while 0 < led_partitions(cluster, topic).await {
+    while led_partitions(cluster, topic).await > 0 {
         assert!(at.elapsed() < SOON, "{fault} has no effect");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

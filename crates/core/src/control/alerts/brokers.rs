@@ -176,7 +176,7 @@ fn failed_broker<'a>(
 
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
-        Some(finding) if !keeps_pausing || FENCED_WITHIN < finding.unreachable_for => {
+        Some(finding) if !keeps_pausing || finding.unreachable_for > FENCED_WITHIN => {
             Recovery::Down
         }
         _ if keeps_pausing => Recovery::Pausing,
@@ -458,7 +458,7 @@ fn outage_levels(
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
         }
     }
-    if 0 < partitions.leader_unreachable {
+    if partitions.leader_unreachable > 0 {
         let no_other_can_lead = brokers.iter().any(|failed| {
             matches!(
                 failed.response,
@@ -581,7 +581,7 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
         snapshot
             .loads
             .get(broker)
-            .is_some_and(|load| 0 < load.partitions_led)
+            .is_some_and(|load| load.partitions_led > 0)
     });
     let to_demote = if has_fast_peers {
         leading.copied().collect()
@@ -625,7 +625,7 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
     let works = |broker: &BrokerId| {
         !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy)
     };
-    let concerns_all = 1 < failing.len() && !brokers().any(|broker| works(&broker));
+    let concerns_all = failing.len() > 1 && !brokers().any(|broker| works(&broker));
     let login_failures = reports
         .values()
         .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());

@@ -35,7 +35,7 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let request = ChangeRequest::Undo { change: *id };
         let has_failed = |undo: &Change| undo.has_ended() && undo.status != ChangeStatus::Done;
         let has_begun =
-            |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || 0 < undo.steps_done);
+            |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || undo.steps_done > 0);
         let undo = state
             .changes
             .iter()

@@ -386,7 +386,7 @@ pub(super) fn broker_lost_replicas_problem(
     };
     let text = replica_loss(&loss, &snapshot.topology);
     let mut problem = AlertProblem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
-    if loss.switched_off || 0 < loss.with_one_replica {
+    if loss.switched_off || loss.with_one_replica > 0 {
         problem.levels.push((AlertLevel::Page, page_after));
     }
     problem

@@ -131,7 +131,7 @@ fn lost_controller(
         _ if is_clear => CONTROLLER_ELECTION_TIME,
         _ => SLOW_CONTROLLER_MAX,
     };
-    (needed <= now.since(*failing_since)).then(|| {
+    (now.since(*failing_since) >= needed).then(|| {
         AlertProblem::new(
             KAFKA_CONTROLLERS,
             no_active_controller(),

@@ -264,7 +264,7 @@ impl AlertTracker {
         if let Some(level) = level {
             let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
             if becomes_page
-                || NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at)
+                || now.since(self.times(now, &alert.key).justified_at) >= NEW_FAILURE_AFTER
             {
                 since_wall_ms = self.began_wall_ms(time, &problem, level);
             }
@@ -306,7 +306,7 @@ impl AlertTracker {
 
     /// Returns whether an alert has not been justified for long enough to end it.
     fn is_over(&mut self, now: Timestamp, key: &str) -> bool {
-        END_AFTER <= now.since(self.times(now, key).justified_at)
+        now.since(self.times(now, key).justified_at) >= END_AFTER
     }
 
     /// A new leader does not know the times of the alerts that it takes over, so they begin now.

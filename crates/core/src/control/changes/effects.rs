@@ -133,7 +133,7 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
             .snapshot
             .loads
             .get(broker)
-            .is_some_and(|load| 0 < load.replicas)
+            .is_some_and(|load| load.replicas > 0)
     };
     !round
         .step
@@ -153,7 +153,7 @@ pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
         snapshot
             .loads
             .get(broker)
-            .is_some_and(|load| 0 < load.replicas)
+            .is_some_and(|load| load.replicas > 0)
     };
     let mut brokers = snapshot.topology.brokers.iter();
     state.intents.is_empty()

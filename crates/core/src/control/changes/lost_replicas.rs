@@ -137,7 +137,7 @@ impl LostReplicas {
                 && is_reachable(**broker, snapshot, &round.step.options.policy)
                 && !found.contains(broker)
                 && !snapshot.constraints.maintenance.contains(broker);
-            is_healthy && (state.incident_of(**broker).is_some() || LOST_FOR <= now.since(**since))
+            is_healthy && (state.incident_of(**broker).is_some() || now.since(**since) >= LOST_FOR)
         };
         let due = self.brokers.iter().filter(is_due);
         let mut requests = due.map(|(broker, _)| ChangeRequest::Return { broker: *broker });
@@ -171,7 +171,7 @@ impl LostReplicas {
         let is_due = |topic: &TopicId| {
             self.topics
                 .get(topic)
-                .is_some_and(|since| LOST_FOR <= now.since(*since))
+                .is_some_and(|since| now.since(*since) >= LOST_FOR)
         };
         let (topic, request) = requests.into_iter().find(|(topic, request)| {
             is_due(topic) && may_request(request, ChangeId(IncidentId(0)), 1, round)

@@ -212,11 +212,11 @@ fn reassign(
     };
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
     if down.any(|incident| {
-        WAIT_FOR_BROKER
-            <= round
-                .snapshot
-                .taken_at
-                .since(round.step.state.failed_at(incident.finding.broker))
+        round
+            .snapshot
+            .taken_at
+            .since(round.step.state.failed_at(incident.finding.broker))
+            >= WAIT_FOR_BROKER
     }) {
         round.records.write_status(
             id,
@@ -263,7 +263,7 @@ fn keeps_enough_replicas(
     let left = in_sync()
         .filter(|broker| change.from.contains(broker))
         .count();
-    0 < left && (left == in_sync().count() || left == change.from.len())
+    left > 0 && (left == in_sync().count() || left == change.from.len())
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
@@ -283,7 +283,7 @@ fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<Replica
         (is_reordered && !awaits_failback).then(restored)
     };
     // If Kafka refuses the old order, removing the throttle matters more.
-    if 0 < change.failed_attempts {
+    if change.failed_attempts > 0 {
         return Vec::new();
     }
     change.plan.replica_changes().filter_map(restore).collect()
@@ -432,7 +432,7 @@ fn send(
 ) -> NextRequest {
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
-    if !change.has_begun() && 0 < change.plan.partition_count() {
+    if !change.has_begun() && change.plan.partition_count() > 0 {
         let readings = round.step.observations.tracker.readings();
         if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
             round

@@ -32,7 +32,7 @@ pub(crate) fn summary(
     let state = context.state;
     let first = state.queue().first().map(|(first, _)| *first);
     let ahead = first
-        .filter(|first| id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count());
+        .filter(|first| id.is_some_and(|id| id != *first) && change.plan.partition_count() > 0);
     let is_checked = change_checked_as(change, &context.options.policy).is_some()
         && context.options.llm_review != LlmReview::Off
         && change.began.is_none();

@@ -212,7 +212,7 @@ fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
 fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
     !topology.partitions.values().any(|partition| {
         partition.leader == Some(broker)
-            || (1 < partition.isr.len() && partition.isr.contains(&broker))
+            || (partition.isr.len() > 1 && partition.isr.contains(&broker))
     })
 }
 

@@ -179,7 +179,7 @@ impl DecisionContext<'_, '_> {
             // the planner also takes a broker that leads nothing for one that has returned to its
             // ISRs.
             if outage.attempts < ATTEMPTS_MAX
-                && 0 < finding.leaders_to_replace()
+                && finding.leaders_to_replace() > 0
                 && !self.predates_last_plan()
             {
                 self.decide(IncidentRef::Open(id), &proposal());
@@ -581,7 +581,7 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
     let has_replicas = snapshot
         .loads
         .get(&finding.broker)
-        .is_some_and(|load| 0 < load.replicas);
+        .is_some_and(|load| load.replicas > 0);
     is_known
         && !is_registered
         && !has_replicas

@@ -166,7 +166,7 @@ impl InactionLog {
             .written_reasons
             .iter()
             .any(|written| written.same_kind(why));
-        if !is_recorded && (!was_written || PERSISTENT_AFTER <= now.since(self.reason_since)) {
+        if !is_recorded && (!was_written || now.since(self.reason_since) >= PERSISTENT_AFTER) {
             self.written_reasons
                 .retain(|written| !written.same_kind(why));
             self.written_reasons.push(why.clone());
@@ -213,7 +213,7 @@ impl InactionLog {
             rounds: self.rounds_unwritten,
             duration,
         };
-        (1 < self.rounds_unwritten && UNWRITTEN_MIN <= duration).then_some(record)
+        (self.rounds_unwritten > 1 && duration >= UNWRITTEN_MIN).then_some(record)
     }
 }
 

@@ -168,7 +168,7 @@ impl Watch {
             // without a limit, a broker that never returns would block failbacks and reassignments
             // of these partitions for good. So the watch ends (decision 5). After that, only the
             // cancel behind the request protects the replicas.
-            (OPEN_REQUEST_MAX <= now.since(self.since)).then_some(RequestEnd::GivenUp)
+            (now.since(self.since) >= OPEN_REQUEST_MAX).then_some(RequestEnd::GivenUp)
         };
         self.ended = self.ended.or(end.map(|why| (now, why)));
     }

@@ -76,7 +76,7 @@ pub(crate) fn request_review_once(
         return;
     }
     let reviews = &mut incidents.entry(incident).or_default().reviews;
-    if REVIEWS_MAX <= reviews.len()
+    if reviews.len() >= REVIEWS_MAX
         && let Some(oldest) = reviews
             .iter()
             .min_by_key(|(plan, request)| (request.requested_at, **plan))

@@ -519,8 +519,8 @@ impl RequestContext<'_, '_> {
             .values()
             .filter(|other| !other.has_ended());
         let partitions: usize = open.map(|other| other.plan.partition_count()).sum();
-        if 0 < partitions
-            && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count())
+        if partitions > 0
+            && partitions.saturating_add(change.plan.partition_count()) > OPEN_PARTITIONS_MAX
         {
             return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
         }

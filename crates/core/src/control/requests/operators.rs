@@ -314,7 +314,7 @@ impl<'b> RequestContext<'_, 'b> {
             .unwrap_or(u8::MAX)
             .saturating_add(1);
         let missing = pending.approvals_required.saturating_sub(approvals);
-        if 0 < missing {
+        if missing > 0 {
             let answer = OperatorResponse::MoreApprovalsNeeded { plan, missing };
             return self.record_and_answer(incident, approved, answer);
         }
@@ -530,7 +530,7 @@ impl<'b> RequestContext<'_, 'b> {
             review = Some(match review_outcome(self.step, self.incidents, subject) {
                 // Such a plan would wait for its review, but the person was faster.
                 ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)
-                    if Risk::Reversible < plan.risk =>
+                    if plan.risk > Risk::Reversible =>
                 {
                     ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))
                 }

@@ -145,7 +145,7 @@ fn find_processes(
     let brokers = current
         .loads
         .iter()
-        .filter(|(id, load)| current.topology.is_active(**id) || 0 < load.replicas);
+        .filter(|(id, load)| current.topology.is_active(**id) || load.replicas > 0);
     let controllers = readings
         .voters
         .keys()
@@ -293,7 +293,7 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
         Some(process) if GOES_DOWN_WITHIN.min(timeout) <= waited => {
             Some(RestartStop::NotRestarted(*process))
         }
-        _ => (timeout <= waited).then_some(RestartStop::TimedOut),
+        _ => (waited >= timeout).then_some(RestartStop::TimedOut),
     }
 }
 

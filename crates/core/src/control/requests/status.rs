@@ -72,7 +72,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         alerts: state.alerts.values().cloned().collect(),
         audit: AuditHead {
             index: state.head.index,
-            hash: (0 < state.head.index.0).then_some(state.head.hash),
+            hash: (state.head.index.0 > 0).then_some(state.head.hash),
             at: state.last_record_at,
         },
         missing: missing(context, snapshot.missing, role),

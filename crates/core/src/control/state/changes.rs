@@ -46,7 +46,7 @@ impl State {
     /// one runs.
     pub(in crate::control) fn queue(&self) -> Vec<(ChangeId, &Change)> {
         let moves = |(_, change): &(&ChangeId, &Change)| {
-            change.is_active() && 0 < change.plan.partition_count()
+            change.is_active() && change.plan.partition_count() > 0
         };
         let mut queue: Vec<(ChangeId, &Change)> = self
             .changes
@@ -72,7 +72,7 @@ impl State {
     /// Returns the plans of the changes that were carried out, or will be.
     pub(in crate::control) fn past_changes(&self) -> BTreeMap<ChangeId, Arc<ChangePlan>> {
         let is_past =
-            |change: &Change| 0 < change.steps_done || change.status == ChangeStatus::Running;
+            |change: &Change| change.steps_done > 0 || change.status == ChangeStatus::Running;
         let carried_out = self.changes.iter().filter(|(_, change)| is_past(change));
         carried_out
             .map(|(id, change)| (*id, Arc::clone(&change.plan)))
@@ -402,7 +402,7 @@ impl State {
         let carried_out = self
             .changes
             .iter()
-            .filter(|(_, change)| 0 < change.steps_done);
+            .filter(|(_, change)| change.steps_done > 0);
         let drains: BTreeSet<ChangeId> =
             drains(carried_out.map(|(id, change)| (*id, &change.plan)))
                 .into_values()

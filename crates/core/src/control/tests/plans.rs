@@ -256,7 +256,7 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
     );
     world.pass_and_commit(Duration::from_secs(2));
     assert_eq!(actions(&world), 1, "the new one shows the new leaders");
-    assert!(1 < world.decisions().len(), "{:?}", world.kinds());
+    assert!(world.decisions().len() > 1, "{:?}", world.kinds());
 }
 
 #[test]

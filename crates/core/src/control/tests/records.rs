@@ -110,7 +110,7 @@ fn reason_for_not_acting_is_recorded_again_after_a_minute() {
         world.kinds()
     );
     assert!(
-        100 < again[0].0 && again[0].1 == Duration::from_secs(60),
+        again[0].0 > 100 && again[0].1 == Duration::from_secs(60),
         "{again:?}"
     );
 }

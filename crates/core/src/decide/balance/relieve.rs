@@ -133,7 +133,7 @@ impl Search<'_> {
         let mut ranked: Vec<(i64, Reverse<Step>)> = steps
             .into_iter()
             .map(rate)
-            .filter(|(effect, _)| 0 < *effect)
+            .filter(|(effect, _)| *effect > 0)
             .collect();
         ranked.sort_unstable_by(|one, other| other.cmp(one));
         let mut hosts = Vec::new();
@@ -153,7 +153,7 @@ impl Search<'_> {
             // The steps before this one may have solved what this one is for.
             if self.effect(broker, step, level, goals) != 0 {
                 let best = self.choices(broker, step, &hosts).into_iter().max();
-                if let Some((_, Reverse(to))) = best.filter(|(gain, _)| 0 < *gain) {
+                if let Some((_, Reverse(to))) = best.filter(|(gain, _)| *gain > 0) {
                     self.take(broker, step, to);
                 }
             }
@@ -278,7 +278,7 @@ impl Search<'_> {
                             let cost =
                                 (copied + self.copied(host, *second, to)).max(0) + COST_OF_A_CHANGE;
                             let rate = (gain + more) / cost;
-                            if 0 < rate && best.is_none_or(|(other, ..)| other < rate) {
+                            if rate > 0 && best.is_none_or(|(other, ..)| other < rate) {
                                 best = Some((rate, *first, host, *second, to));
                             }
                         }

@@ -86,7 +86,7 @@ impl Search<'_> {
             let stays_within_limit = |(broker, added): &(usize, Load)| {
                 let load = self.load(*broker);
                 Goal::ALL.iter().all(|goal| {
-                    0 <= added.of(*goal) || load.of(*goal) - added.of(*goal) <= self.target
+                    added.of(*goal) >= 0 || load.of(*goal) - added.of(*goal) <= self.target
                 })
             };
             if change.effect.iter().all(stays_within_limit) {

@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
         let from = self.brokers.get(from)?.load;
         let to = self.brokers.get(to)?.load;
         let then = to + load;
-        let too_full = |goal: &Goal| 0 < load.of(*goal) && self.ceiling.of(*goal) < then.of(*goal);
+        let too_full = |goal: &Goal| load.of(*goal) > 0 && self.ceiling.of(*goal) < then.of(*goal);
         if Goal::ALL.iter().any(too_full) {
             return None;
         }
@@ -262,7 +262,7 @@ impl<'a> Search<'a> {
             Goal::BytesIn | Goal::Disk => broker.usable,
             Goal::BytesOut | Goal::Leaders => broker.may_lead,
         };
-        let counts = |(broker, load): &(&Broker, &Load)| 0 < load.of(goal) || may_have(broker);
+        let counts = |(broker, load): &(&Broker, &Load)| load.of(goal) > 0 || may_have(broker);
         let brokers = i128::try_from(self.brokers.iter().zip(loads).filter(counts).count()).ok()?;
         let total: i128 = loads.iter().map(|load| i128::from(load.of(goal))).sum();
         let fullest = i128::from(loads.iter().map(|load| load.of(goal)).max()?);

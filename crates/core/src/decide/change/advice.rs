@@ -197,7 +197,7 @@ impl<'a> Advisor<'a> {
         let one_rack = repaired()
             .filter(|moved| self.cluster.racks(moved.old.iter().copied()) == 1)
             .count();
-        (0 < partitions).then(|| Problem::SharedRack {
+        (partitions > 0).then(|| Problem::SharedRack {
             partitions,
             one_rack: count(one_rack),
         })
@@ -245,7 +245,7 @@ impl<'a> Advisor<'a> {
         for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
             let Some(topic) = topic else { continue };
             let replicas = factor(partition.replicas.len());
-            if self.replicas_min <= replicas && partition.has_spare_replica(Some(topic)) {
+            if replicas >= self.replicas_min && partition.has_spare_replica(Some(topic)) {
                 continue;
             }
             let found = weak.entry(id.topic).or_insert(WeakTopic {
@@ -259,10 +259,10 @@ impl<'a> Advisor<'a> {
         }
         let mut weak: Vec<WeakTopic<'a>> = weak.into_values().collect();
         weak.sort_by_key(|topic| {
-            let has_several = 1 < topic.replicas;
+            let has_several = topic.replicas > 1;
             (
                 has_several,
-                0 < topic.failures(),
+                topic.failures() > 0,
                 !topic.topic.internal,
                 Reverse(topic.partitions),
                 &topic.topic.name,
@@ -333,11 +333,11 @@ impl<'a> Advisor<'a> {
             let replicated = self
                 .cluster
                 .partitions_of(*id)
-                .filter(|(_, partition)| 1 < partition.replicas.len());
+                .filter(|(_, partition)| partition.replicas.len() > 1);
             Some((topology.topics.get(id)?, count(replicated.count())))
         });
         let mut unclean: Vec<(&Topic, u32)> = with_partitions
-            .filter(|(_, partitions)| 0 < *partitions)
+            .filter(|(_, partitions)| *partitions > 0)
             .collect();
         unclean.sort_by_key(|(topic, partitions)| {
             (!topic.internal, Reverse(*partitions), &topic.name)

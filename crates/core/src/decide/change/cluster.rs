@@ -24,7 +24,7 @@ pub(super) struct Cluster<'a> {
 /// Returns whether a volume has so much space left that a small copy does no harm, however full it
 /// is.
 pub(super) fn takes_small_copy(volume: Volume) -> bool {
-    SMALL_COPY_BYTES.saturating_mul(10) <= volume.free()
+    volume.free() >= SMALL_COPY_BYTES.saturating_mul(10)
 }
 
 impl<'a> Cluster<'a> {

@@ -215,7 +215,7 @@ impl Planner<'_> {
         };
         let shared = count(changes.iter().filter(shares_rack).count());
         let mut warnings = Vec::new();
-        if 0 < shared {
+        if shared > 0 {
             warnings.push(ChangeWarning::SharedRacks { partitions: shared });
         }
         let is_unknown = |change: &ReplicaChange| {
@@ -331,7 +331,7 @@ impl Planner<'_> {
 }
 
 pub(super) fn check_size(changes: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
-    if MOVED_PARTITIONS_MAX < changes.len() {
+    if changes.len() > MOVED_PARTITIONS_MAX {
         let partitions = count(changes.len());
         let limit = count(MOVED_PARTITIONS_MAX);
         return Err(ChangeRefusal::PlanTooLarge { partitions, limit });
@@ -429,9 +429,9 @@ fn name_throttled(throttled: &mut BTreeMap<TopicId, [String; 2]>, batch: &[Repli
         let [leaders, followers] = throttled.entry(change.partition.topic).or_default();
         name_replicas(leaders, change.partition, change.from.iter().copied());
         name_replicas(followers, change.partition, change.added());
-        is_full |= SETTING_CHARS_MAX < leaders.len().max(followers.len());
+        is_full |= leaders.len().max(followers.len()) > SETTING_CHARS_MAX;
     }
-    is_full || THROTTLED_TOPICS_MAX < throttled.len()
+    is_full || throttled.len() > THROTTLED_TOPICS_MAX
 }
 
 fn name_replicas(
@@ -492,7 +492,7 @@ impl<'a> Costs<'a> {
             .received
             .values()
             .fold(0, |sum: u64, bytes| sum.saturating_add(*bytes));
-        let is_throttled = THROTTLED_FROM_BYTES <= total || !self.are_sizes_known;
+        let is_throttled = total >= THROTTLED_FROM_BYTES || !self.are_sizes_known;
         let busiest = self
             .sent
             .iter()
@@ -504,7 +504,7 @@ impl<'a> Costs<'a> {
             seconds: (is_throttled && self.are_sizes_known)
                 .then(|| self.critical_path_bytes.div_ceil(rate.max(1))),
             busiest_broker: busiest
-                .filter(|(_, bytes)| 0 < **bytes)
+                .filter(|(_, bytes)| **bytes > 0)
                 .map(|(broker, bytes)| (*broker, *bytes)),
             fullest_disk: if self.received.is_empty() {
                 None
@@ -596,7 +596,7 @@ impl<'a> Costs<'a> {
         for (before, after) in before.volumes().iter().zip(after.volumes()) {
             let added = after.used.saturating_sub(before.used);
             let is_small = added <= SMALL_COPY_BYTES && takes_small_copy(*before);
-            if u16::from(DISK_PERCENT_MAX) < after.percent() && 0 < added && !is_small {
+            if u16::from(DISK_PERCENT_MAX) < after.percent() && added > 0 && !is_small {
                 return Err(ChangeRefusal::DiskWouldFill {
                     broker,
                     percent: after.percent(),

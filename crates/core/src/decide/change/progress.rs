@@ -58,7 +58,7 @@ pub fn next_step(
                     .map(|change| from_current_replicas(change, topology))
                     .collect();
                 let copying = u32::try_from(with(CopyState::Copying).count()).unwrap_or(u32::MAX);
-                if open.is_empty() && 0 < copying {
+                if open.is_empty() && copying > 0 {
                     return NextStep::Copying {
                         partitions_left: copying,
                     };

@@ -202,7 +202,7 @@ impl Planner<'_> {
                 partitions: hot.into_iter().collect(),
             });
         }
-        if 0 < left_out {
+        if left_out > 0 {
             plan.warnings.push(ChangeWarning::MoreMoves {
                 partitions: count(left_out),
             });

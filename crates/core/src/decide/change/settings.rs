@@ -347,7 +347,7 @@ impl Planner<'_> {
                 .min()?,
         );
         // A partition with one replica has no copy to spare with any value.
-        (1 < min_isr && replicas <= min_isr)
+        (min_isr > 1 && replicas <= min_isr)
             .then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
     }
 

@@ -296,7 +296,7 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
     let plan = Cluster::parse(&uneven).plan(&balance).unwrap();
     let moved = plan.replica_changes().map(|change| change.partition.number);
     assert!(
-        moved.min().is_some_and(|lowest| 4 <= lowest),
+        moved.min().is_some_and(|lowest| lowest >= 4),
         "the others would wait for b2"
     );
 }
@@ -389,7 +389,7 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
             dirs: vec![dir("/few", few), dir("/many", many)],
             replica_bytes: (0..10).map(|number| (other(number), 1_000_000)).collect(),
             replica_dirs: (0..10)
-                .map(|number| (other(number), usize::from(2 < number)))
+                .map(|number| (other(number), usize::from(number > 2)))
                 .collect(),
         });
         show(cluster.plan(&replicas(3)))

@@ -48,7 +48,7 @@ impl Planner<'_> {
             return Err(ChangeRefusal::Unhealthy { partitions: moving });
         }
         let limit = self.policy.limits.partitions_per_request;
-        if limit < total - current {
+        if total - current > limit {
             let count = PartitionCount::To(current.saturating_add(limit));
             let nearest = Box::new(ChangeRequest::Partitions {
                 topic: topic.clone(),
@@ -105,7 +105,7 @@ impl Planner<'_> {
             });
         }
         let limit = self.policy.limits.partitions_per_request;
-        if partitions == 0 || limit < partitions {
+        if partitions == 0 || partitions > limit {
             let nearest = ChangeRequest::Create {
                 topic: topic.clone(),
                 partitions: partitions.clamp(1, limit),

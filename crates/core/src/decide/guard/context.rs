@@ -140,8 +140,8 @@ impl GuardContext<'_> {
         };
         let has_caught_up = |observation: &BrokerObservation| {
             observation.metadata_lag.state == MetadataLagState::CaughtUp
-                && 0 < observation.metadata_lag.caught_up_records
-                && 0 < observation.metadata_lag.records_since_unreachable
+                && observation.metadata_lag.caught_up_records > 0
+                && observation.metadata_lag.records_since_unreachable > 0
         };
         unreachable().any(|observation| observation.metadata_lag.state.is_lagging())
             && !unreachable().any(has_caught_up)
@@ -173,7 +173,7 @@ impl GuardContext<'_> {
         let unreachable_for_long =
             |(_, observation, age): &(&Report, &BrokerObservation, Duration)| {
                 observation.reachability.is_unreachable()
-                    && IGNORE_REPLACED_AFTER <= observation.unchanged_for.saturating_add(*age)
+                    && observation.unchanged_for.saturating_add(*age) >= IGNORE_REPLACED_AFTER
             };
         let is_replaced = self
             .snapshot
@@ -337,7 +337,7 @@ pub(super) fn blast_radius_objection(
     let limit = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
     let racks: BTreeSet<Rack> = racks_of_all.into_iter().flatten().collect();
     let count = u32::try_from(unreachable.len()).unwrap_or(u32::MAX);
-    (limit < count || 1 < racks.len()).then_some(Objection::BlastRadius {
+    (count > limit || racks.len() > 1).then_some(Objection::BlastRadius {
         unreachable: count,
         limit,
         racks,

@@ -153,7 +153,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             .saturating_mul(AT_RISK_SECONDS_MAX)
             .max(AT_RISK_RECORDS_MIN);
         let records = Some(topic.records).filter(|_| !topic.lacks_log_ends);
-        if records.map_or(needs_log_ends, |records| limit < records) {
+        if records.map_or(needs_log_ends, |records| records > limit) {
             let partitions = topic.partitions.into_iter().collect();
             objections.insert(Objection::AtRisk {
                 partitions,
@@ -194,7 +194,7 @@ fn check_size(
         .map(|moved| moved.partitions.len())
         .sum();
     let moves = u32::try_from(moves).unwrap_or(u32::MAX);
-    if limit < moves {
+    if moves > limit {
         objections.insert(Objection::TooManyMoves { moves, limit });
     }
 }
@@ -349,7 +349,7 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
             }
         }
     }
-    if 0 < movable {
+    if movable > 0 {
         return;
     }
     if let Some((partition, target)) = out_of_sync {

@@ -59,7 +59,7 @@ pub(super) fn busiest<'c, 'a: 'c>(
                 .unwrap_or(0)
         };
         (
-            0 < fastest(&snapshot.bytes_in_per_sec),
+            fastest(&snapshot.bytes_in_per_sec) > 0,
             fastest(&snapshot.records_in_per_sec),
         )
     };

@@ -213,7 +213,7 @@ fn shared_isrs(
     snapshot
         .topology
         .partitions_with_topics()
-        .filter(move |(_, partition, _)| 1 < partition.isr.len() && partition.isr.contains(&broker))
+        .filter(move |(_, partition, _)| partition.isr.len() > 1 && partition.isr.contains(&broker))
 }
 
 /// Turns the list of replicas, so that each has another place. The list then begins with the leader

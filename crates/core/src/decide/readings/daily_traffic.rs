@@ -79,7 +79,7 @@ impl DailyTraffic {
             }
         }
         self.last_readings.insert(broker, (at, led));
-        if DAY <= self.today.measured {
+        if self.today.measured >= DAY {
             self.yesterday = std::mem::take(&mut self.today);
         }
     }

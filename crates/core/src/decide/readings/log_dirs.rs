@@ -120,7 +120,7 @@ impl BrokerLogDirs {
             after
                 .reading
                 .replica_dirs
-                .extend(dir.filter(|_| 1 < self.dirs().len()).map(|dir| (id, dir)));
+                .extend(dir.filter(|_| self.dirs().len() > 1).map(|dir| (id, dir)));
         }
         for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
             let volume = disks.as_ref().and_then(|disks| disks.volume(position));

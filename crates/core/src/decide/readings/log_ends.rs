@@ -190,7 +190,7 @@ impl BrokerLogEnds {
     fn replace(&mut self, rows: &[ReplicaLogEnd]) {
         let rates = Arc::new(
             rows.iter()
-                .filter(|row| 0 < row.records_per_s)
+                .filter(|row| row.records_per_s > 0)
                 .map(|row| (row.id, row.records_per_s))
                 .collect(),
         );

@@ -74,7 +74,7 @@ impl Acknowledged {
                 .chain(end_before.map(|(end, _)| end.offset))
                 .min();
             let records = end.map_or(0, |end| acknowledged.0.saturating_sub(end.0));
-            if 0 < records {
+            if records > 0 {
                 lost.push((
                     *id,
                     LostRecords {

@@ -112,7 +112,7 @@ impl WaitingWrites {
                     .get(id)
                     .filter(|known| known.high_watermark == *offset);
                 let since = known.map_or(reading.sent_at, |known| known.since);
-                let has_stopped = STOPPED_AFTER <= reading.sent_at.since(since);
+                let has_stopped = reading.sent_at.since(since) >= STOPPED_AFTER;
                 // With too few replicas in sync, the high watermark stands still although all of
                 // them copy (KIP-966).
                 let has_enough = |partition: &&Partition| {

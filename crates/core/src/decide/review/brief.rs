@@ -181,7 +181,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
         voters,
     }];
     let reachable = votes(Ballot::Reachable);
-    if 0 < reachable {
+    if reachable > 0 {
         statements.push(Statement::StillReachable {
             broker,
             nodes: reachable,
@@ -192,7 +192,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
         MetadataLagState::Lagging(_) | MetadataLagState::Missing => {
             Statement::LagsInMetadata { broker }
         }
-        MetadataLagState::CaughtUp if 0 < finding.catch_up.records_since_unreachable => {
+        MetadataLagState::CaughtUp if finding.catch_up.records_since_unreachable > 0 => {
             Statement::FollowsMetadata { broker }
         }
         MetadataLagState::CaughtUp | MetadataLagState::Unknown => {
@@ -203,7 +203,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
         .loads
         .get(&broker)
         .map_or(0, |load| load.shared_isrs);
-    if 0 < waiting {
+    if waiting > 0 {
         statements.push(Statement::WritesWait {
             broker,
             partitions: waiting,
@@ -298,7 +298,7 @@ fn about_side_effects(
         _ => None,
     });
     let mut statements: Vec<Statement> = unregisters.collect();
-    if let Some(finding) = finding.filter(|finding| 1 < finding.unreachable_brokers) {
+    if let Some(finding) = finding.filter(|finding| finding.unreachable_brokers > 1) {
         statements.push(Statement::SeveralUnreachable {
             brokers: finding.unreachable_brokers,
         });
@@ -308,7 +308,7 @@ fn about_side_effects(
         .iter()
         .filter_map(|risk| risk.records)
         .fold(0, u64::saturating_add);
-    if 0 < records {
+    if records > 0 {
         statements.push(Statement::RecordsAtRisk { records });
     }
     if !snapshot.reassigning.is_empty() {
@@ -324,7 +324,7 @@ fn about_side_effects(
 pub(super) fn prioritize(mut statements: Vec<Statement>) -> Vec<Statement> {
     statements.sort_by_key(|statement| statement.sign() == Sign::Neutral);
     for sign in [Sign::Neutral, Sign::For] {
-        while STATEMENTS_MAX < statements.len()
+        while statements.len() > STATEMENTS_MAX
             && let Some(last) = statements
                 .iter()
                 .rposition(|statement| statement.sign() == sign)

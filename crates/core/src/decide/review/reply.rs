@@ -62,7 +62,7 @@ pub fn evaluate_reply(brief: &ReviewBrief, text: &str) -> ReviewAnswer {
 
 /// Reads the only JSON object in the text. Some servers put words or a Markdown fence around it.
 fn parse(text: &str) -> Result<ModelReply, NoReview> {
-    if REPLY_BYTES_MAX < text.len() {
+    if text.len() > REPLY_BYTES_MAX {
         return Err(NoReview::TooLarge);
     }
     let answer = text
@@ -90,7 +90,7 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
 fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, NoReview> {
     let mut seen = BTreeSet::new();
     reply.because.retain(|id| seen.insert(*id));
-    if CITED_MAX < reply.because.len() {
+    if reply.because.len() > CITED_MAX {
         return Err(NoReview::Malformed);
     }
     let cited: Option<Vec<&Statement>> = reply

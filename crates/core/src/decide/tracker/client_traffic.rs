@@ -174,7 +174,7 @@ impl ReplicaGrowth {
                 sent_at,
                 growth: Growth::Grew,
             };
-        } else if COMPARE_INTERVAL_MIN <= sent_at.since(self.sent_at) {
+        } else if sent_at.since(self.sent_at) >= COMPARE_INTERVAL_MIN {
             *self = Self {
                 end,
                 sent_at,

@@ -183,7 +183,7 @@ impl BrokerConnection {
     /// Returns how long answers take, if the broker answers and clients notice the delay.
     fn slow_answers(&self) -> Option<Duration> {
         let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
-        let is_slow = !self.reachability.is_unreachable() && 0 < units;
+        let is_slow = !self.reachability.is_unreachable() && units > 0;
         is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }
 
@@ -235,7 +235,7 @@ impl BrokerConnection {
             if has_paused && (self.longest_pause(at)..=policy.timeout_max()).contains(&gap) {
                 self.longest_pause = (gap, at);
             }
-            if has_paused && LONG_PAUSE_MIN <= gap {
+            if has_paused && gap >= LONG_PAUSE_MIN {
                 self.long_pauses
                     .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
                 self.long_pauses.push(at);
@@ -249,7 +249,7 @@ impl BrokerConnection {
         self.is_catching_up |= self.reachability.is_unreachable();
         if self
             .answered_at
-            .is_none_or(|before| LONG_PAUSE_MIN <= at.since(before))
+            .is_none_or(|before| at.since(before) >= LONG_PAUSE_MIN)
         {
             self.steady_since = at;
         }
@@ -266,7 +266,7 @@ impl BrokerConnection {
         // has answered for `detect.healthy_after` without a gap. This node stops reporting it as
         // unreachable with the first answer.
         let answering_since = *self.answering_since.get_or_insert(at);
-        if policy.healthy_after <= at.since(answering_since) {
+        if at.since(answering_since) >= policy.healthy_after {
             self.must_recover = false;
             self.answering_since = None;
             self.set_reachability(Reachability::Reachable, at);
@@ -294,7 +294,7 @@ impl BrokerConnection {
         self.was_closed = true;
         self.answering_since = None;
         self.refusals = self.refusals.saturating_add(1);
-        if REFUSALS_MAX <= self.refusals {
+        if self.refusals >= REFUSALS_MAX {
             self.set_unreachable(Reachability::Refused, at);
         }
     }

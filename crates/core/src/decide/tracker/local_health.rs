@@ -33,7 +33,7 @@ impl LocalHealth {
     }
 
     pub(super) fn note(&mut self, at: Timestamp, sample: LocalHealthSample) {
-        if TIMER_LAG_MAX < sample.timer_lag || FSYNC_TIME_MAX < sample.slowest_fsync {
+        if sample.timer_lag > TIMER_LAG_MAX || sample.slowest_fsync > FSYNC_TIME_MAX {
             self.worsen(at);
         }
     }
@@ -42,7 +42,7 @@ impl LocalHealth {
         if brokers < 2 * unreachable {
             if self
                 .many_unreachable_at
-                .is_none_or(|at| STEP_INTERVAL <= now.since(at))
+                .is_none_or(|at| now.since(at) >= STEP_INTERVAL)
             {
                 self.many_unreachable_at = Some(now);
                 self.worsen(now);
@@ -50,7 +50,7 @@ impl LocalHealth {
             return;
         }
         self.many_unreachable_at = None;
-        while 0 < self.score && STEP_INTERVAL <= now.since(self.changed_at) {
+        while self.score > 0 && now.since(self.changed_at) >= STEP_INTERVAL {
             self.score -= 1;
             self.changed_at = self.changed_at.plus(STEP_INTERVAL);
         }

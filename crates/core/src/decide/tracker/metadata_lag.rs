@@ -100,7 +100,7 @@ impl MetadataLagTracker {
             .front()
             .copied()
             .filter(|oldest| oldest.at <= grace_start);
-        let is_settled = SETTLE_RECORDS <= self.new_records;
+        let is_settled = self.new_records >= SETTLE_RECORDS;
         let all_brokers: BTreeSet<BrokerId> = self
             .brokers
             .keys()
@@ -174,7 +174,7 @@ impl MetadataLagTracker {
             .unwrap_or_default();
         if self
             .arrived_at
-            .is_none_or(|at| METADATA_LAG_AGE_MAX < now.since(at))
+            .is_none_or(|at| now.since(at) > METADATA_LAG_AGE_MAX)
         {
             metadata_lag.state = MetadataLagState::Unknown;
             metadata_lag.stalled_for = Duration::ZERO;

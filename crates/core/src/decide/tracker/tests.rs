@@ -331,7 +331,7 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
     };
     let active = local_health(Some(BrokerState::Active));
     assert!(
-        4 <= active,
+        active >= 4,
         "two of three brokers are silent, but Kafka has not fenced them"
     );
     assert_eq!(local_health(Some(BrokerState::Fenced)), 0);

@@ -317,7 +317,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
         let other = partition
             .leader
-            .filter(|leader| !failure.brokers.contains(leader) && 1 < partition.isr.len());
+            .filter(|leader| !failure.brokers.contains(leader) && partition.isr.len() > 1);
         other.is_some_and(|leader| snapshot.records_in_per_sec.get(id, leader).is_some())
     });
     for received in snapshot.reports.values_mut() {

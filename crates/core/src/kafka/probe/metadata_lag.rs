@@ -26,7 +26,7 @@ impl<N: Network> Client<N> {
             let began = self.network.now();
             let mut brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
             let is_free = |broker: &BrokerId| self.known.is_free(*broker, began);
-            let is_overdue = READING_GAP_MAX <= began.since(asked_at) && !brokers.is_empty();
+            let is_overdue = began.since(asked_at) >= READING_GAP_MAX && !brokers.is_empty();
             if let Some(first) = brokers.iter().position(is_free).or(is_overdue.then_some(0)) {
                 brokers.swap(0, first);
                 asked_at = began;

@@ -121,7 +121,7 @@ impl<N: Network> Pinger<'_, N> {
             // A broker at its connection limit accepts a connection and closes it. A process that
             // is being killed does the same once or twice. Reporting that at once would make a
             // dying broker unknown, so only several such closes in a row are reported.
-            if capped == 0 || CONNECTION_LIMIT_CLOSES_MIN <= capped {
+            if capped == 0 || capped >= CONNECTION_LIMIT_CLOSES_MIN {
                 self.report_failed(error, began).await;
             }
             let retry_soon = refused < 2 && attempts < QUICK_CONNECTS_MAX;

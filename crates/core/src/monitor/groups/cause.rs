@@ -67,7 +67,7 @@ impl Pings {
             Some((*broker, all.mean_since(previous.get(broker))?))
         };
         self.means = counts.iter().filter_map(mean).collect();
-        let slow = self.means.iter().filter(|(_, time)| SLOW_ANSWER <= **time);
+        let slow = self.means.iter().filter(|(_, time)| **time >= SLOW_ANSWER);
         self.slow_at.extend(slow.map(|(broker, _)| (*broker, now)));
         self.slow_at
             .retain(|_, at| now.since(*at) < SLOWNESS_KEPT_FOR);
@@ -120,7 +120,7 @@ impl<'a> KafkaHealth<'a> {
             CoordinatorState::RefusesCommits
         } else if partition.min_isr(topic).is_none()
             && partition.isr.len() == 1
-            && 1 < partition.replicas.len()
+            && partition.replicas.len() > 1
         {
             CoordinatorState::MayRefuseCommits
         } else {
@@ -225,14 +225,14 @@ impl Group {
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
         let still_commits = worst.is_being_read(self.tolerance, now);
         let cause = match (coordinator, slowest) {
-            (CoordinatorState::Unavailable(broker), _) if MISSES_MIN <= self.misses => {
+            (CoordinatorState::Unavailable(broker), _) if self.misses >= MISSES_MIN => {
                 LagCause::NoCoordinator(broker)
             }
             // If the group still commits, only Tanist may fail to reach the leader.
-            _ if MISSES_MIN <= worst.misses && still_commits && kafka.leader(id).is_some() => {
+            _ if worst.misses >= MISSES_MIN && still_commits && kafka.leader(id).is_some() => {
                 KAFKA_UNCLEAR
             }
-            _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
+            _ if worst.misses >= MISSES_MIN => LagCause::NoLeader(kafka.leader(id)),
             _ if !self.is_behind() => return None,
             (CoordinatorState::RefusesCommits, _) => LagCause::CommitsRefused,
             _ if self.membership.is_in_crash_loop(
@@ -250,7 +250,7 @@ impl Group {
                 self.cause_in_clients(id, worst, now)
             }
             (CoordinatorState::Works, Some((time, broker)))
-                if SLOW_ANSWER <= time && self.lags_only_on(broker, kafka) =>
+                if time >= SLOW_ANSWER && self.lags_only_on(broker, kafka) =>
             {
                 LagCause::SlowBroker(broker)
             }
@@ -269,13 +269,13 @@ impl Group {
                 position.unread == Unread::Records || position.is_being_read(self.tolerance, now);
             (
                 progress.is_behind,
-                MISSES_MIN <= position.misses,
+                position.misses >= MISSES_MIN,
                 self.lacks_reader(id),
                 has_records,
                 progress.lag,
             )
         })?;
-        if !oldest.progress.is_behind || 0 < oldest.misses || self.is_stuck(oldest, now) {
+        if !oldest.progress.is_behind || oldest.misses > 0 || self.is_stuck(oldest, now) {
             return Some((id, oldest));
         }
         // A busy partition delays the others of its member too.
@@ -292,7 +292,7 @@ impl Group {
         self.subscribed().any(|(_, position)| {
             position.progress.is_behind
                 && self.is_stuck(position, now)
-                && COMMIT_INTERVAL_MAX <= position.progress.lag.time
+                && position.progress.lag.time >= COMMIT_INTERVAL_MAX
         })
     }
 
@@ -309,7 +309,7 @@ impl Group {
 
     /// A consumer that has only just gone may be restarting.
     fn cause_without_reader(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
-        let has_lasted = |since: Timestamp| TOLERANCE_MIN <= now.since(since);
+        let has_lasted = |since: Timestamp| now.since(since) >= TOLERANCE_MIN;
         match (
             self.membership.state,
             self.membership.emptied_at(),
@@ -319,7 +319,7 @@ impl Group {
                 since_wall_ms: Some(wall_ms(at)),
             },
             (GroupState::Empty, None, _)
-                if self.subscribes || COMMIT_INTERVAL_MAX <= worst.progress.lag.time =>
+                if self.subscribes || worst.progress.lag.time >= COMMIT_INTERVAL_MAX =>
             {
                 LagCause::NoMembers {
                     since_wall_ms: None,
@@ -355,7 +355,7 @@ impl Group {
     fn is_stuck(&self, position: &Position, now: Timestamp) -> bool {
         self.tolerance.time() <= now.since(position.waiting_since)
             && (self.tolerance.usual_wait.is_some()
-                || COMMIT_INTERVAL_MAX <= position.progress.lag.time)
+                || position.progress.lag.time >= COMMIT_INTERVAL_MAX)
     }
 
     /// Looks for the cause among the consumers and producers, when Kafka is ruled out.
@@ -445,7 +445,7 @@ impl Group {
         let paces: Vec<Rates> = of_other_members
             .filter_map(|(_, other)| other.progress.rates)
             .collect();
-        let others_keep_up = paces.iter().any(|rates| 0 < rates.read_per_min)
+        let others_keep_up = paces.iter().any(|rates| rates.read_per_min > 0)
             && paces.iter().all(|rates| rates.pace() != Pace::Slower);
         if others_keep_up {
             LagCause::SlowMember

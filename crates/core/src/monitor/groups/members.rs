@@ -163,7 +163,7 @@ impl Membership {
 
     /// If all members have gone in between, this may be the beginning of a crash loop instead.
     pub(super) fn keeps_rebalancing(&self) -> bool {
-        REBALANCES_MIN <= self.rebalances.len()
+        self.rebalances.len() >= REBALANCES_MIN
             && self.emptied_at() < self.rebalances.first().copied()
     }
 

@@ -161,7 +161,7 @@ impl Position {
                 && self
                     .progress
                     .rates
-                    .is_some_and(|rates| rates.read_per_min < gap)
+                    .is_some_and(|rates| gap > rates.read_per_min)
         };
         let jumps = self.range.map(|before| {
             let range = LogRange {
@@ -192,7 +192,7 @@ impl Position {
         jumps
             .into_iter()
             .flatten()
-            .filter(|(_, records)| 0 < *records)
+            .filter(|(_, records)| *records > 0)
     }
 
     /// Forgets the wait and the rates until now, because the group could not read or commit.
@@ -290,12 +290,12 @@ impl Position {
 
     fn measure_rates(&mut self, sample: Sample) {
         let [first, next] = self.samples.get_or_insert([sample; 2]);
-        if RATE_WINDOW <= sample.at.since(next.at) {
+        if sample.at.since(next.at) >= RATE_WINDOW {
             *first = *next;
             *next = sample;
         }
         let window = sample.at.since(first.at);
-        if RATE_WINDOW <= window {
+        if window >= RATE_WINDOW {
             let per_min = |from: Offset, to: Offset| {
                 u64::try_from(u128::from(to.0.saturating_sub(from.0)) * 60_000 / window.as_millis())
                     .unwrap_or(u64::MAX)
@@ -316,7 +316,7 @@ impl Position {
         cannot_commit: bool,
         now: Timestamp,
     ) {
-        if cannot_commit || MISSES_MIN <= self.misses {
+        if cannot_commit || self.misses >= MISSES_MIN {
             self.excuse_delay(now);
         }
         let is_late = tolerance.time() <= self.progress.lag.time;

@@ -164,7 +164,7 @@ pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> Group
 }
 
 fn is_abandoned(group: &GroupView) -> bool {
-    group.state == GroupState::Empty && ABANDONED_AFTER <= group.progress.lag.time
+    group.state == GroupState::Empty && group.progress.lag.time >= ABANDONED_AFTER
 }
 
 /// Returns what an answer shows of a group, or `None` if it reads none of the topics of the query.
@@ -185,7 +185,7 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
         diagnosis: group.diagnosis.clone().filter(|found| {
             let is_about_all = match found.cause {
                 LagCause::NoCoordinator(_) => true,
-                _ => group.state == GroupState::Empty && 0 < progress.lag.records,
+                _ => group.state == GroupState::Empty && progress.lag.records > 0,
             };
             is_about_all || progress.is_behind || is_wanted(&found.partition.topic)
         }),
@@ -310,7 +310,7 @@ impl Group {
         partitions.sort_by_key(|row| (worst_first(row.progress), !row.is_subscribed));
         let left = partitions
             .iter()
-            .filter(|row| !row.is_subscribed && 0 < row.progress.lag.records);
+            .filter(|row| !row.is_subscribed && row.progress.lag.records > 0);
         GroupView {
             name: name.to_owned(),
             state: self.membership.state,
@@ -406,5 +406,5 @@ fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) 
     let kept = range.end.0.saturating_sub(range.start.0);
     let is_too_many = deletes_by_size && kept - kept / 4 <= lag.records;
     let falls_behind = is_behind && rates.is_some_and(|rates| rates.pace() != Pace::Faster);
-    (0 < lost || falls_behind && (is_too_old || is_too_many)).then_some(lost)
+    (lost > 0 || falls_behind && (is_too_old || is_too_many)).then_some(lost)
 }

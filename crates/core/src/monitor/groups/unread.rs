@@ -75,8 +75,8 @@ impl UnreadEvidence {
         match range.offsets_after(committed) {
             0 => Unread::Nothing,
             _ if !self.may_stop_at_marker(transactions) => Unread::Records,
-            _ if ARRIVALS_MIN <= self.arrivals || range.last_stable < range.end => Unread::Records,
-            1 if self.has_seen_transaction || SHORT_COMMITS_MIN <= self.short_commits => {
+            _ if self.arrivals >= ARRIVALS_MIN || range.last_stable < range.end => Unread::Records,
+            1 if self.has_seen_transaction || self.short_commits >= SHORT_COMMITS_MIN => {
                 Unread::Nothing
             }
             _ => Unread::Offsets,
@@ -92,7 +92,7 @@ impl UnreadEvidence {
         transactions: Transactions,
     ) -> Offset {
         let skips_marker =
-            self.may_stop_at_marker(transactions) && 1 < range.offsets_after(committed);
+            self.may_stop_at_marker(transactions) && range.offsets_after(committed) > 1;
         Offset(committed.0.saturating_add(skips_marker.into())).max(range.start)
     }
 

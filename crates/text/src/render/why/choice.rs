@@ -65,7 +65,7 @@ pub(super) fn explain(
         .into_iter()
         .for_each(|line| reply.add_detail(line));
     let older = all.iter().filter(matching).count().saturating_sub(1);
-    if 0 < older {
+    if older > 0 {
         reply.add_detail(format!(
             "older decisions about this partition: {older} (add an incident or a time to the \
              question)"

@@ -168,7 +168,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         time(began),
         sentences::problem(kind, last.broker)
     )];
-    if 1 < failures {
+    if failures > 1 {
         lines.push(text!(
             "  this is its last failure of {failures}: {}",
             actions::more_details(&format!("why {id}"))

@@ -57,9 +57,9 @@ mod tests {
     fn memory_and_cpu_time_of_a_process_are_read() {
         let own = std::process::id();
         let memory = memory(own).unwrap();
-        assert!(0 < memory.anonymous_kib && memory.anonymous_kib <= memory.resident_kib);
+        assert!(memory.anonymous_kib > 0 && memory.anonymous_kib <= memory.resident_kib);
         assert!(memory.resident_kib <= memory.peak_kib, "{memory:?}");
-        assert!(Duration::ZERO < cpu_time(own).unwrap());
+        assert!(cpu_time(own).unwrap() > Duration::ZERO);
     }
 
     #[test]

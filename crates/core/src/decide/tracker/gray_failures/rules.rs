@@ -66,7 +66,7 @@ impl LagEpisode {
     }
 
     pub(super) fn is_suspicious(&self, now: Timestamp) -> bool {
-        LAG_SUSPICIOUS_AFTER <= now.since(self.since)
+        now.since(self.since) >= LAG_SUSPICIOUS_AFTER
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn stalled_disk(
         .get(&(ProbeKind::Offsets, broker))
         == Some(&ProbeError::NoAnswer);
     let stands_still = |replica: &ReplicaLogEnd| {
-        lag.since <= replica.requested_at && STILL_MIN <= replica.still_for()
+        lag.since <= replica.requested_at && replica.still_for() >= STILL_MIN
     };
     let busy = readings
         .replicas_of(broker)
@@ -119,7 +119,7 @@ pub(super) fn stalled_disk(
     let partitions = busy
         .filter(|replica| is_unreadable || stands_still(replica))
         .count();
-    (0 < partitions).then_some(GrayEvidence {
+    (partitions > 0).then_some(GrayEvidence {
         kind: FindingKind::DiskStalled,
         since: lag.since,
         partitions,
@@ -224,7 +224,7 @@ fn slow_follower(
         is_certain: true,
         acks_one_records: 0,
     };
-    (2 <= leaders.len()).then_some(judgement)
+    (leaders.len() >= 2).then_some(judgement)
 }
 
 /// At least two followers wait in vain for the broker, and no follower copies from it.
@@ -275,7 +275,7 @@ fn followers_cut_off(
         return None;
     }
 
-    let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
+    let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
     let added_records = led
         .iter()
         .map(|waiting| waiting.added_records)
@@ -292,7 +292,7 @@ fn followers_cut_off(
         is_certain,
         acks_one_records,
     };
-    (2 <= followers.len() && !is_copied && is_due).then_some(judgement)
+    (followers.len() >= 2 && !is_copied && is_due).then_some(judgement)
 }
 
 /// Judges whether clients have stopped writing to a broker, after a regular reading of its log
@@ -318,11 +318,11 @@ pub(super) fn stopped_writes(
     }
     let since = led().map(|replica| replica.growth.still_since).max()?;
     let has_stopped_with_others = |replica: &ReplicaLogEnd| {
-        let was_steady = STEADY_WRITES_MIN
-            <= replica
-                .growth
-                .still_since
-                .since(replica.growth.steady_since);
+        let was_steady = replica
+            .growth
+            .still_since
+            .since(replica.growth.steady_since)
+            >= STEADY_WRITES_MIN;
         was_steady && was_busy(replica, since)
     };
     let stopped: Vec<PartitionId> = led()
@@ -363,7 +363,7 @@ pub(super) fn stopped_writes(
         .iter()
         .filter(|id| written.contains(&id.topic))
         .count();
-    (2 <= partitions).then_some(GrayEvidence {
+    (partitions >= 2).then_some(GrayEvidence {
         kind: FindingKind::ClientWritesStopped,
         since,
         partitions,

@@ -57,9 +57,9 @@ pub(super) fn of_high_watermarks(
         may_move && now >= since && now.since(since) < SAMPLED_FOR
     };
     let mut open: Vec<UncopiedRecords> = readings.uncopied_records().filter(is_open).collect();
-    let stands_still = open.iter().any(|uncopied| STILL_MIN <= uncopied.still_for);
+    let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
     open.retain(|uncopied| {
-        stands_still || uncopied.is_regular && COPIED_WITHIN <= now.since(uncopied.since)
+        stands_still || uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN
     });
     open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since));
     let of_each_leader = open.chunk_by(|one, next| one.leader == next.leader);
