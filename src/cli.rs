@@ -65,6 +65,7 @@ pub fn main() -> ExitStatus {
         }
         Err(error) => error.exit(),
     };
+
     let output = arguments.output();
     let command = match arguments.into_command() {
         Ok(command) => command,
@@ -84,6 +85,7 @@ pub fn main() -> ExitStatus {
             );
         }
     };
+
     let style = OutputStyle::for_stdout(output);
     let out = &mut std::io::stdout();
     let result = runtime.block_on(async {
@@ -135,6 +137,7 @@ pub fn main() -> ExitStatus {
             }
         }
     });
+
     // A task that hangs on a dead disk must not keep the process alive.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     result.unwrap_or_else(|error| print_error(&error, output))
@@ -154,6 +157,7 @@ async fn run_doctor(
             doctor::run(settings, source, output).await
         }
     };
+
     let checked = async {
         match kafka {
             KafkaSource::Settings(file) => {
@@ -176,6 +180,7 @@ async fn run_doctor(
             }
         }
     };
+
     tokio::select! {
         result = checked => result,
         () = stopped => Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into()),
@@ -240,6 +245,7 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
                 "{}",
                 render::json::line("config_check", result)
             )?;
+
             Ok(if problems.is_empty() {
                 ExitStatus::Yes
             } else {
@@ -268,9 +274,11 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
             others: Vec::new(),
         });
     }
+
     let settings = target
         .config
         .map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
+
     // The other nodes answer only people who have a certificate.
     let others = settings
         .other_nodes()
@@ -280,6 +288,7 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
     } else {
         Vec::new()
     };
+
     Ok(ApiEndpoint {
         address: ApiAddress::Unix(settings.api.socket.clone()),
         tls,
@@ -302,6 +311,7 @@ mod tests {
             "-ojson x",
             "-o=json x",
         ];
+
         assert_eq!(json_lines.map(is_json), [true; 6]);
         assert_eq!(
             ["statu", "-o table json", "plan show json -o", ""].map(is_json),

@@ -102,6 +102,7 @@ pub fn check(
         let Some(path) = entry.value.as_str() else {
             continue;
         };
+
         let result = File::open(path).and_then(|mut file| file.read(&mut [0]));
         if let (Err(error), Some(item)) =
             (result, written.iter().rfind(|item| item.name == entry.name))
@@ -116,6 +117,7 @@ pub fn check(
             });
         }
     }
+
     if problems.is_empty() {
         Ok(())
     } else {
@@ -167,6 +169,7 @@ fn parse_needed(
             .into_iter()
             .filter_map(|(name, value)| read_variable(&name, &value)),
     );
+
     let mut problems = Vec::new();
     let mut report = |location: &str, setting: &str, reason: String| {
         problems.push(SettingsProblem {
@@ -194,6 +197,7 @@ fn parse_needed(
             report(location, name, reason);
         }
     }
+
     let location_of = |name: &str| {
         written
             .iter()
@@ -212,6 +216,7 @@ fn parse_needed(
             );
         }
     }
+
     if problems.is_empty() {
         problems.extend(
             rules::broken_rules(&settings)
@@ -223,6 +228,7 @@ fn parse_needed(
                 }),
         );
     }
+
     if problems.is_empty() {
         Ok((settings, written))
     } else {
@@ -243,6 +249,7 @@ fn read_text(file: &str, text: &str, names: &[String]) -> Result<Vec<Written>, C
     let mut found = Vec::new();
     read_table("", table.get_ref(), names, &mut found);
     found.sort_by_key(|(at, ..)| *at);
+
     Ok(found
         .into_iter()
         .map(|(at, name, value)| Written {
@@ -291,6 +298,7 @@ fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
         .trim_start_matches('_')
         .to_lowercase()
         .replace("__", ".");
+
     let text = value.to_string_lossy();
     let value = ValueDeserializer::parse(&text)
         .and_then(Json::deserialize)

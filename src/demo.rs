@@ -70,6 +70,7 @@ pub(super) async fn run_demo(
         answer_tokens_max: ANSWER_TOKENS_MAX,
         ..LlmSection::default()
     };
+
     let reviewer = if llm.url.is_some() {
         SimulatedReviewer::Real
     } else {
@@ -81,6 +82,7 @@ pub(super) async fn run_demo(
         "A simulated Kafka cluster with 4 brokers, {} partitions, busy clients and 3 Tanist nodes:",
         show.partitions
     ))?;
+
     demo.advance(WARM_UP);
     let mut nodes = SimulatedNodes::start(&demo, &llm).await?;
     let mut browser = Browser::serve(&demo, &nodes, llm.model).await?;
@@ -91,9 +93,11 @@ pub(super) async fn run_demo(
         "Type `kill b1` to kill a broker, `heal b1` to start it again, `help` for more, or `q` \
          to quit.",
     )?;
+
     if std::io::stdout().is_terminal() {
         open_browser(&browser.address);
     }
+
     let mut typed = read_stdin_lines();
     let mut has_input = true;
     let mut stop = std::pin::pin!(stop_signal()?);
@@ -113,6 +117,7 @@ pub(super) async fn run_demo(
             .saturating_duration_since(seen)
             .min(CATCH_UP_MAX)
             .saturating_mul(show.speed);
+
         seen = now;
         page.write_lines(&demo.advance(passed))?;
         nodes.exchange(&mut demo).await?;
@@ -125,14 +130,17 @@ pub(super) async fn run_demo(
                 DemoReply::Quit => break,
             },
         }
+
         if browser.is_example_due() {
             page.write_lines(&demo.begin_example())?;
         }
+
         browser.show(&demo);
         if demo.violation().is_some() {
             break;
         }
     }
+
     page.write_line(&demo.summary())?;
     match demo.violation() {
         Some(violation) => {
@@ -178,11 +186,13 @@ impl Browser {
             nodes: nodes.pages(),
             model,
         };
+
         let no_monitoring = |_| async {
             Err(PageUnavailable(
                 "The nodes have their own pages.".to_owned(),
             ))
         };
+
         // The server runs until the process ends.
         tokio::spawn(http.serve(
             no_monitoring,

@@ -236,6 +236,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             self.delayed.push(event);
             return Ok(());
         }
+
         match event {
             LedgerEvent::Role(role) => {
                 // Tell the actuator first, so that it stops sending steps of the old term.
@@ -286,6 +287,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             LedgerEvent::Synced(took) => self.local_timings.record_sync(took),
             LedgerEvent::Faulted(reason) => return Err(StopReason::Faulted(reason)),
         }
+
         Ok(())
     }
 

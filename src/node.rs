@@ -101,12 +101,14 @@ pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Res
              http.listen"
         )
     })?;
+
     if settings.http.tls {
         let acceptors = acceptors(&settings)?;
         http_server = http_server.with_tls(
             acceptors.context("http.tls needs api.tls.cert, api.tls.key and api.tls.ca")?,
         );
     }
+
     exit_status(
         run_node(
             &settings,
@@ -174,6 +176,7 @@ pub(super) async fn run_node(
         node: me,
         cluster: cluster.clone(),
     };
+
     let audit = AuditStore::new(AuditOptions {
         dir: data_dir.join("audit"),
         identity,
@@ -189,6 +192,7 @@ pub(super) async fn run_node(
             .map(|watching| Arc::clone(&watching.reword)),
     );
     let model = language_model(&settings.llm)?;
+
     let review = if model.is_some() {
         LlmReview::On {
             timeout: settings.llm.timeout,
@@ -202,6 +206,7 @@ pub(super) async fn run_node(
         controller_options(settings, review, pause_seen),
         State::default(),
     );
+
     let probe = KafkaProbe::start(kafka_options(
         settings,
         &kafka,
@@ -214,6 +219,7 @@ pub(super) async fn run_node(
         kafka: probe.start_actuator(),
         command: settings.isolate.command.clone(),
     });
+
     let ports = Ports {
         probe,
         actuator,
@@ -233,6 +239,7 @@ pub(super) async fn run_node(
     } else {
         Rights::ReadWrite
     };
+
     let background = [
         monitoring,
         tokio::spawn(record_events(
@@ -265,6 +272,7 @@ pub(super) async fn run_node(
         )),
         tokio::spawn(follow_mode(Arc::clone(&client), modes.clone())),
     ];
+
     let (notifications, active_alerts) = watch::channel(None);
     let (maintenance, maintained) = watch::channel(Maintenances::new());
     let (notifier, sent_alerts) =
@@ -291,6 +299,7 @@ pub(super) async fn run_node(
         group_alerts,
         planned: planners.planned,
     };
+
     let (history, updates) = mpsc::unbounded_channel();
     let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
     let (audit_heads, heads) = watch::channel(BTreeMap::new());
@@ -307,6 +316,7 @@ pub(super) async fn run_node(
         planning_jobs: planners.changes,
         preview_jobs: planners.previews,
     };
+
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
     let driver = Driver::new(controller, ports, inputs, outputs, now);
 
@@ -338,6 +348,7 @@ pub(super) async fn run_node(
         reviewer: language_model(&settings.llm)?,
         chat_model: if settings.llm.chat { model } else { None },
     });
+
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");
     // Without systemd, this does nothing.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
@@ -362,6 +373,7 @@ pub(super) async fn run_node(
         .run()
         .await;
     }));
+
     let addresses = Box::new(move || {
         let watched = client.brokers();
         let all = client.network.addresses();
@@ -375,6 +387,7 @@ pub(super) async fn run_node(
     let (stop_api, api_stopped) = oneshot::channel::<()>();
     let mut access = access(settings, people);
     let mut site = site_options(settings);
+
     if let Some(Watching {
         token, arguments, ..
     }) = watching
@@ -383,6 +396,7 @@ pub(super) async fn run_node(
         site.watch_arguments = Some(arguments);
         http = http.with_private_metrics(access.clone());
     }
+
     let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));
 
     let stopped = driver.run(async {
@@ -397,6 +411,7 @@ pub(super) async fn run_node(
         .iter()
         .chain(&background)
         .for_each(JoinHandle::abort);
+
     // The driver has closed its channel. The history now writes its remaining records and ends.
     let _ = tokio::time::timeout(Duration::from_secs(3), history).await;
     Ok(stopped)
@@ -418,6 +433,7 @@ async fn start_ledger(
         ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
     let known = ledger::known_store_ids(&store, settings.other_peers().map(|peer| peer.id))?;
     let (events, inbound) = mpsc::channel(1024);
+
     let (links, peer) = if settings.is_single_node() {
         (None, PeerOptions::for_single_node(settings.node.id))
     } else {
@@ -431,6 +447,7 @@ async fn start_ledger(
             PeerOptions::for_trio(settings.node.id, Uuid::new_v4().as_u64_pair().0),
         )
     };
+
     let options = LedgerOptions {
         peer,
         recover_bytes_max: RECOVER_BYTES_MAX,
@@ -453,6 +470,7 @@ fn check_members(settings: &Settings, stored: &Members) -> Result<(), CommandErr
         ),
         (true, true) | (false, false) => return Ok(()),
     };
+
     Err(CommandError {
         status: ExitStatus::Usage,
         message,
@@ -517,6 +535,7 @@ fn access(settings: &Settings, people: People) -> Access {
         person: Person("somebody on this machine".to_owned()),
         role,
     };
+
     let provider = OpenIdConnect::from_settings(settings)
         .map(|provider| Arc::new(provider) as Arc<dyn IdentityProvider>);
     Access {
@@ -576,6 +595,7 @@ fn kafka_options(
         ping_timeout: settings.policy.detect.timeout_max(),
         ..intervals
     };
+
     KafkaOptions {
         bootstrap,
         connect,
@@ -651,6 +671,7 @@ pub(super) async fn refusal_by_peer(
         }
         None
     };
+
     tokio::time::timeout(PEER_CHECK_TIMEOUT, answer)
         .await
         .ok()

@@ -46,6 +46,7 @@ impl RunningDemo {
         let input = child.stdin.take();
         let out = child.stdout.take().expect("it is piped");
         let (send, output) = channel();
+
         std::thread::spawn(move || {
             BufReader::new(out)
                 .lines()
@@ -137,6 +138,7 @@ fn pages_work_in_a_browser() {
             "Chromium or the Python packages of the tests are missing",
         );
     };
+
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
     let addresses: Vec<&str> = demo
@@ -148,6 +150,7 @@ fn pages_work_in_a_browser() {
     let screenshots = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages");
     std::fs::create_dir_all(&screenshots).expect("can create a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page.py");
+
     let output = Command::new(python)
         .arg(script)
         .args(&addresses)
@@ -175,6 +178,7 @@ fn api_keeps_to_its_description() {
             "the Python packages of the tests are missing",
         );
     };
+
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
     let node = demo
@@ -183,6 +187,7 @@ fn api_keeps_to_its_description() {
         .filter(|word| word.starts_with("http://"))
         .nth(1)
         .expect("an address");
+
     // Many texts have a form that a schema cannot describe, so valid requests may be refused.
     // It keeps notes there.
     let folder = tempfile::tempdir().expect("can create a folder");
@@ -206,6 +211,7 @@ fn api_keeps_to_its_description() {
         .args(["--exclude-path", "/api/v1/checkup"])
         .output()
         .expect("it starts");
+
     assert!(
         output.status.success(),
         "{}",
@@ -224,6 +230,7 @@ fn people_sign_in_at_an_identity_provider() {
             "the Python packages of the tests are missing",
         );
     };
+
     let folder = tempfile::tempdir().expect("can create a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sign_in.py");
     let output = Command::new(python)
@@ -271,6 +278,7 @@ fn simulated_nodes_answer_the_command_line() {
             .expect("the binary starts");
         String::from_utf8(output.stdout).expect("text") + &String::from_utf8_lossy(&output.stderr)
     };
+
     demo.type_in("kill b1");
     demo.wait_for("outcome");
     for (question, part) in [
@@ -288,6 +296,7 @@ fn simulated_nodes_answer_the_command_line() {
         let answer = ask(question);
         assert!(answer.contains(part), "{question:?}: {answer}");
     }
+
     demo.type_in("status");
     demo.wait_for("Tanist is paused");
     // The first address is that of the demo, and the second one that of a node.
@@ -297,6 +306,7 @@ fn simulated_nodes_answer_the_command_line() {
         .filter_map(|word| word.strip_prefix("http://"));
     let page = pages.nth(1).expect("an address").to_owned();
     let html = fetch(&page, "/", &page);
+
     for part in [
         "<h1",
         "partitions are served",
@@ -306,6 +316,7 @@ fn simulated_nodes_answer_the_command_line() {
     ] {
         assert!(html.contains(part), "{part:?} is missing in {html}");
     }
+
     assert!(fetch(&page, "/tanist.css", &page).contains("--tanist"));
     // Like Prometheus, ask again if the node was too busy to answer in time.
     let has_metrics = |_| {
@@ -317,6 +328,7 @@ fn simulated_nodes_answer_the_command_line() {
         "{}",
         fetch(&page, "/metrics", "any.example")
     );
+
     let refused = fetch(&page, "/", "other.example");
     assert!(
         refused.starts_with("HTTP/1.1 303") && !refused.contains("b1"),
@@ -371,12 +383,14 @@ async fn demo_asks_the_model_of_its_visitor() {
     demo.wait_for("Type `kill b1`");
     demo.type_in("kill b2");
     demo.wait_for("the failover of b2 has broken a house rule");
+
     let word = |prefix: &str| {
         demo.seen
             .split_whitespace()
             .find_map(|word| word.strip_prefix(prefix))
             .expect("an address")
     };
+
     // The page follows the simulation a moment later.
     let page = || fetch(word("http://"), "/", word("http://"));
     let shows_review = |_| {
@@ -389,6 +403,7 @@ async fn demo_asks_the_model_of_its_visitor() {
         .args(["-c", &script, env!("CARGO_BIN_EXE_tanist")])
         .output()
         .expect("sh starts");
+
     assert!(
         String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."),
         "{chat:?}"
@@ -405,6 +420,7 @@ fn readme_commands() -> Vec<(String, Vec<&'static str>)> {
                 .filter(|code| code.starts_with("tanist ") || code.starts_with("make "));
             commands.extend(inline.map(|command| (command.replace('\n', " "), Vec::new())));
         }
+
         for line in part.strip_prefix("console\n").unwrap_or_default().lines() {
             match line.strip_prefix("$ ") {
                 Some(command) => {
@@ -418,6 +434,7 @@ fn readme_commands() -> Vec<(String, Vec<&'static str>)> {
             }
         }
     }
+
     commands
 }
 
@@ -441,6 +458,7 @@ fn commands_of_the_readme_work() {
         .expect("can create a link");
     let commands = readme_commands();
     assert!(commands.len() > 20, "{commands:?}");
+
     for (command, shown) in commands {
         let words: Vec<&str> = command.split_whitespace().collect();
         let more = match words[..] {
@@ -465,6 +483,7 @@ fn commands_of_the_readme_work() {
             ["tanist", ..] => "--help".to_owned(),
             _ => panic!("how can {command} be tested?"),
         };
+
         let script = format!("tanist() {{ \"$0\" \"$@\" {more}; }}; {command}");
         let mut shell = Command::new("sh");
         let output = shell
@@ -478,6 +497,7 @@ fn commands_of_the_readme_work() {
             "{command}: {printed}{}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         // The output of the other commands comes from a real cluster.
         if more.is_empty() {
             let mut lines = printed.lines();

@@ -75,12 +75,14 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
             },
         )
     };
+
     let brokers: BTreeMap<BrokerId, BrokerCapacity> = (0..spec.brokers).map(broker).collect();
     let mut partitions: Vec<PlacedPartition> = Vec::new();
     for topic in 0_u128.. {
         if spec.partitions <= partitions.len() {
             break;
         }
+
         let traffic = numbers.factor(spec.traffic);
         let retention_seconds = 3600 << numbers.below(8);
         let consumers = numbers.below(4);
@@ -99,6 +101,7 @@ pub(crate) fn generate(spec: &ClusterSpec, seed: u64) -> BalanceInput {
             });
         }
     }
+
     partitions.truncate(spec.partitions);
     BalanceInput {
         brokers,
@@ -126,6 +129,7 @@ fn replicas(spec: &ClusterSpec, created: usize, numbers: &mut Numbers) -> Vec<Br
             chosen.push(id);
         }
     }
+
     chosen.into_iter().map(broker_id).collect()
 }
 

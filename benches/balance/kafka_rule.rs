@@ -25,6 +25,7 @@ pub(super) fn place(cluster: &BalanceInput) -> Balance {
         let number = usize::try_from(partition.id.number).unwrap_or(0);
         partition.replicas = replicas(&brokers, number, first, shift, partition.replicas.len());
     }
+
     let score = |cluster: &BalanceInput| balance_leaders(cluster, &BalanceLimits::default()).goals;
     let goals = score(cluster).into_iter().zip(score(&placed));
     let goals = goals
@@ -38,6 +39,7 @@ pub(super) fn place(cluster: &BalanceInput) -> Balance {
         .iter()
         .zip(&placed.partitions)
         .filter(|(old, new)| old.replicas != new.replicas);
+
     Balance {
         moves: changes.map(|(old, new)| change(old, new)).collect(),
         goals,
@@ -90,6 +92,7 @@ fn replicas(
         .collect::<BTreeSet<_>>()
         .len();
     let first = (number + start) % brokers.len();
+
     // Each round over all brokers uses other followers.
     let shift = (shift + number / brokers.len()) * racks;
     let others =
@@ -104,5 +107,6 @@ fn replicas(
             chosen.push(broker);
         }
     }
+
     chosen.into_iter().map(|(id, _)| *id).collect()
 }

@@ -117,6 +117,7 @@ fn main() -> anyhow::Result<()> {
                 }
             }
         };
+
         let leaders_plan = plan(BalanceGoal::Leaders)?;
         let replicas_plan = plan(BalanceGoal::Replicas)?;
         let (advice, advice_time) = measure(|| {
@@ -128,6 +129,7 @@ fn main() -> anyhow::Result<()> {
                 REPLICAS_MIN,
             )
         })?;
+
         ensure!(
             advice.is_ok(),
             "there is no advice for the cluster with {name}: {advice:?}"
@@ -141,6 +143,7 @@ fn main() -> anyhow::Result<()> {
             "| {name} | before | {} | | | | |",
             percents(&leaders, false)
         )?;
+
         row(
             &mut rows,
             "leaders balanced",
@@ -155,6 +158,7 @@ fn main() -> anyhow::Result<()> {
             &replicas,
             Some((replicas_time, replicas_plan)),
         )?;
+
         row(
             &mut rows,
             "`--generate`",
@@ -168,6 +172,7 @@ fn main() -> anyhow::Result<()> {
             advice_time.as_millis()
         )?;
     }
+
     print!("{rows}");
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
     let old =
@@ -181,6 +186,7 @@ fn main() -> anyhow::Result<()> {
             page.display()
         )
     })?;
+
     fs::write(
         &page,
         format!("{before}{BEGIN_MARKER}\n\n{rows}{END_MARKER}{after}"),
@@ -220,6 +226,7 @@ fn row(
         rows,
         "| | {placement} | {percents} | {changed} | {copied} |{times} |"
     )?;
+
     Ok(())
 }
 
@@ -238,5 +245,6 @@ fn percents(balance: &Balance, after: bool) -> String {
             )
         })
     };
+
     Goal::ALL.map(of_goal).join(" | ")
 }

@@ -22,6 +22,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             },
         )
     };
+
     let partitions = cluster.partitions.iter().map(|source| {
         let partition = Partition {
             leader: source.replicas.first().copied(),
@@ -33,6 +34,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
         };
         (source.id, partition)
     });
+
     let topic = |id: &PartitionId| {
         (
             id.topic,
@@ -43,6 +45,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             },
         )
     };
+
     let topology = Topology {
         brokers: cluster.brokers.iter().map(broker).collect(),
         partitions: partitions.collect(),
@@ -53,6 +56,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             .collect(),
         ..Topology::default()
     };
+
     let mut readings = Readings::default();
     let mut note = |fact| readings.note(&Observation { at: SECOND, fact });
     note(Fact::Topology(TopologyReading {
@@ -60,6 +64,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
         sources: [].into(),
         sent_at: SECOND,
     }));
+
     // The second reading shows how fast the replicas grow.
     for second in [1, 2] {
         let mut replica_bytes: BTreeMap<BrokerId, BTreeMap<PartitionId, u64>> = BTreeMap::new();
@@ -72,6 +77,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
                     .insert(one.id, bytes);
             }
         }
+
         for (broker, replica_bytes) in replica_bytes {
             let sent_at = Timestamp(second * SECOND.0);
             let dirs = Vec::new();
@@ -84,5 +90,6 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
             }));
         }
     }
+
     readings
 }

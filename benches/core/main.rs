@@ -69,6 +69,7 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
             },
         );
     }
+
     for number in 0..partitions {
         // Each topic has 50 partitions. Broker 1 is the dead one.
         let mut bytes = [0; 16];
@@ -82,6 +83,7 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
             ReplicaLayout::LeadsAllRotated => [1, 2 + number % others, 2 + (number + 1) % others],
             ReplicaLayout::LeadsAllSameOrder => [1, 2, 3],
         };
+
         let leader = Some(BrokerId(replicas[0]));
         let replicas = replicas.map(BrokerId).to_vec();
         let isr = replicas.iter().copied().collect();
@@ -91,6 +93,7 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
             internal: false,
             min_isr: Some(2),
         });
+
         let id = PartitionId {
             topic,
             number: number % 50,
@@ -104,8 +107,10 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
             elr: BTreeSet::new(),
             reassigning: false,
         };
+
         topology.partitions.insert(id, partition);
     }
+
     topology
 }
 
@@ -123,6 +128,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         sources: [].into(),
         sent_at,
     };
+
     let mut note = |fact| {
         let _ = tracker.note(&Observation { at: NOW, fact });
     };
@@ -137,6 +143,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
             leader_epoch: Some(partition.leader_epoch),
         };
         let log_ends = held.map(|(id, partition)| (*id, end(partition))).collect();
+
         note(Fact::Offsets(OffsetsReading {
             broker: *broker,
             sent_at,
@@ -144,6 +151,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
             high_watermarks: BTreeMap::new(),
         }));
     }
+
     note(Fact::Quorum(QuorumReading {
         sent_at,
         controller: ControllerId(100),
@@ -157,6 +165,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
             .collect(),
         voters: BTreeMap::new(),
     }));
+
     tracker
 }
 
@@ -189,6 +198,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         long_pauses: 0,
         slow_answers: None,
     };
+
     let brokers = (1..=count)
         .map(|broker| (BrokerId(broker), observation(broker)))
         .collect();
@@ -215,6 +225,7 @@ fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapsh
         readings: tracker.readings(),
         constraints: &constraints,
     };
+
     assemble(&inputs, policy)
 }
 

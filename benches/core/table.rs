@@ -47,6 +47,7 @@ pub(super) fn write() -> anyhow::Result<()> {
         }
         rows.push_str(&row(layout_name, &cells));
     }
+
     let results = root.join("benches/results/core.ndjson");
     fs::write(&results, lines).with_context(|| format!("cannot write {}", results.display()))?;
     replace_table("core", &rows)
@@ -69,6 +70,7 @@ fn measure(
     runs.sort_unstable();
     let at = |index: usize| runs.get(index).copied().unwrap_or_default();
     let median = at(RUNS / 2);
+
     Ok(TableCell {
         layout: layout_name,
         partitions,
@@ -101,6 +103,7 @@ fn row(layout_name: &str, cells: &[TableCell]) -> String {
             cell.median_ns_per_partition
         )
     };
+
     let ns_per_partition = || cells.iter().map(|cell| cell.median_ns_per_partition);
     let growth = 100 * ns_per_partition().next_back().unwrap_or(0)
         / ns_per_partition().next().unwrap_or(1).max(1);
@@ -123,6 +126,7 @@ pub(super) fn replace_table(name: &str, rows: &str) -> anyhow::Result<()> {
     let around = old
         .split_once(&begin)
         .and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
+
     let (before, after) = around.with_context(|| {
         format!(
             "{} has no place for the table: add a line {begin:?} and a line {end:?}",

@@ -52,6 +52,7 @@ pub(super) fn write() -> anyhow::Result<()> {
         trends.note_groups(&groups, wall_ms);
         trends.note_topics(&traffic, wall_ms);
     }
+
     let more = memory_mb("VmRSS:")?.saturating_sub(before);
     black_box(trends);
     let heading =

@@ -49,6 +49,7 @@ fn large_topology() -> Topology {
             partition.replicas.iter().copied().collect(),
         );
     }
+
     topology
 }
 
@@ -69,6 +70,7 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
                 volume_bytes: None,
                 cordoned: None,
             }];
+
             let replica_bytes = hosted.iter().map(|id| (*id, size * 1000)).collect();
             let facts = [
                 Fact::Offsets(OffsetsReading {
@@ -85,6 +87,7 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
                     replica_dirs: BTreeMap::new(),
                 }),
             ];
+
             for fact in facts {
                 let _ = tracker.note(&Observation { at: NOW, fact });
             }
@@ -123,6 +126,7 @@ pub(super) fn write() -> anyhow::Result<()> {
             0,
         )
     };
+
     let cluster = take();
     let mut rows =
         "| | CPU time | peak memory of the process |\n| --- | ---: | ---: |\n".to_owned();
@@ -139,6 +143,7 @@ pub(super) fn write() -> anyhow::Result<()> {
             memory_mb("VmHWM:")?
         )?)
     };
+
     let what_if = |failed: &[&str]| -> anyhow::Result<()> {
         let failed = failed
             .iter()
@@ -169,8 +174,10 @@ pub(super) fn write() -> anyhow::Result<()> {
             }
             other => assert!(matches!(other, OperatorResponse::SingleFailures(_))),
         }
+
         Ok(())
     };
+
     measure("the controller takes the snapshot", &|| {
         black_box(take());
         Ok(())
@@ -184,5 +191,6 @@ pub(super) fn write() -> anyhow::Result<()> {
         black_box(cluster.to_text()?);
         Ok(())
     })?;
+
     replace_table("whatif", &rows)
 }

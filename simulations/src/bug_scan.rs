@@ -77,6 +77,7 @@ impl BugScan {
                 }
             }
         }
+
         let random = (1..=self.seeds).find_map(|seed| {
             Some((
                 seed,
@@ -94,6 +95,7 @@ impl BugScan {
             }
             (None, None) => return None,
         };
+
         Some(DetectedBug {
             bug: injected,
             invariant: number,
@@ -163,6 +165,7 @@ impl BugScan {
                 plan.commands(&plan.episodes())
             }
         };
+
         let mut player = Player::for_commands(&commands);
         muted.into_iter().for_each(|number| player.mute(number));
         for mut command in commands {
@@ -177,6 +180,7 @@ impl BugScan {
                 break;
             }
         }
+
         player.violation().cloned()
     }
 }
@@ -226,6 +230,7 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
          seed |\n\
          | --- | --- | --- | --- | --- | --- |\n",
     );
+
     for row in rows {
         let place = match &row.reproducer {
             Reproducer::Scenario(name) => format!("`{name}`"),
@@ -236,6 +241,7 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
         } else {
             "no"
         };
+
         let random = row.first_random_seed.as_ref().map_or_else(
             || "-".to_owned(),
             |(seed, number)| format!("{seed} ({number})"),
@@ -248,6 +254,7 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
             "| `{name}` | {what} | {number} | {place} | {alone} | {random} |"
         );
     }
+
     text.push_str(
         "\n| invariant | rule | bugs that only this check detects |\n| --- | --- | --- |\n",
     );
@@ -267,6 +274,7 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
             }
         );
     }
+
     text
 }
 
@@ -283,6 +291,7 @@ fn parse_row(line: &str) -> Option<DetectedBug> {
     let [name, _, number, place, uniqueness, random] = cells.as_slice() else {
         return None;
     };
+
     let reproducer = match place.strip_prefix("seed ") {
         Some(seed) => Reproducer::Seed(seed.parse().ok()?),
         None => Reproducer::Scenario(place.trim_matches('`').to_owned()),
@@ -294,6 +303,7 @@ fn parse_row(line: &str) -> Option<DetectedBug> {
         )),
         None => None,
     };
+
     Some(DetectedBug {
         bug: name.trim_matches('`').parse().ok()?,
         invariant: (*number).to_owned(),
@@ -335,6 +345,7 @@ mod tests {
                 None,
             ),
         ];
+
         assert_eq!(
             parse_page(&render_page(&written)).as_deref(),
             Some(written.as_slice())

@@ -58,6 +58,7 @@ impl ClusterWatcher {
         if self.metadata_end == end && end != Offset(0) {
             return changes;
         }
+
         self.metadata_end = end;
         changes.extend(self.broker_state_changes(kafka));
         let mut leads: BTreeMap<(Option<BrokerId>, Option<BrokerId>), Vec<PartitionId>> =
@@ -68,6 +69,7 @@ impl ClusterWatcher {
             let (leader, Some(isr)) = (truth.leader(id), truth.isr(id)) else {
                 continue;
             };
+
             if self
                 .partitions
                 .get(&id)
@@ -75,6 +77,7 @@ impl ClusterWatcher {
             {
                 continue;
             }
+
             let now = PartitionState {
                 leader,
                 isr: isr.to_vec(),
@@ -85,6 +88,7 @@ impl ClusterWatcher {
             if before.leader != leader {
                 leads.entry((before.leader, leader)).or_default().push(id);
             }
+
             for (count, members, others) in [
                 (&mut left, before.isr.as_slice(), isr),
                 (&mut joined, isr, before.isr.as_slice()),
@@ -95,6 +99,7 @@ impl ClusterWatcher {
                 }
             }
         }
+
         changes.extend(leads.into_iter().map(|((from, to), partitions)| {
             ClusterChange::LeaderChanged {
                 from,
@@ -106,6 +111,7 @@ impl ClusterWatcher {
             left.into_iter()
                 .map(|(broker, count)| ClusterChange::LeftIsr(broker, count)),
         );
+
         changes.extend(
             joined
                 .into_iter()

@@ -87,6 +87,7 @@ impl Consumers {
             .partitions()
             .filter(|id| written.contains(&id.topic))
             .collect();
+
         let step = partitions.len().div_ceil(CONSUMERS_MAX).max(1);
         let brokers: Vec<BrokerId> = plan.brokers.iter().map(|broker| broker.id).collect();
         let mut rng = SimRng::for_purpose(seed, "readers");
@@ -102,6 +103,7 @@ impl Consumers {
                 .push(first, (all.consumers.len(), ConsumerEvent::Poll));
             all.consumers.push(Consumer::new(number, partition));
         }
+
         all
     }
 
@@ -116,6 +118,7 @@ impl Consumers {
         let Some(consumer) = self.consumers.get_mut(place) else {
             return;
         };
+
         let losses = match due {
             ConsumerEvent::Poll => {
                 self.event_queue
@@ -130,6 +133,7 @@ impl Consumers {
                 consumer.on_event(now, &delivery, kafka, &self.brokers)
             }
         };
+
         let partition = consumer.partition;
         self.losses
             .extend(losses.into_iter().map(|lack| ConsumerLoss {
@@ -180,6 +184,7 @@ impl Consumer {
         if let Some((at, by)) = kafka.truth().newest_acknowledged(self.partition) {
             self.log.acknowledged(at, by);
         }
+
         if let Some(pending) = self.pending {
             if now.since(pending.since) < ANSWER_TIMEOUT {
                 return;
@@ -188,6 +193,7 @@ impl Consumer {
             self.pending = None;
             self.forget_leader();
         }
+
         if self.throttled_until <= now {
             self.send_request(now, kafka, brokers);
         }
@@ -210,6 +216,7 @@ impl Consumer {
             let Some(broker) = next else { return };
             (*broker, ClusterRequest::FindLeader(partition))
         };
+
         let line = ConnectionId::new(Client::Consumer(self.number), Endpoint::Broker(broker));
         let call = kafka.send_request(now, line, request);
         self.pending = Some(PendingRequest {
@@ -229,6 +236,7 @@ impl Consumer {
         let Some(pending) = self.pending else {
             return Vec::new();
         };
+
         match &delivery.event {
             ClientEvent::Answered {
                 answer,

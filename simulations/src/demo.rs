@@ -100,6 +100,7 @@ impl Demo {
             rules: reviewer != SimulatedReviewer::Off,
             ..WorldSettings::default()
         };
+
         let start = |setting: WorldSettings| {
             let mut player = Player::default();
             let _ = player.play(&Command::World(Box::new(setting)));
@@ -255,6 +256,7 @@ impl Demo {
             }
             self.begin_race(fault);
         }
+
         let failures_before = self.player.failures().len();
         let lines = self.play_in_both(&command);
         let done = self.player.failures().len() == failures_before;
@@ -265,6 +267,7 @@ impl Demo {
             Command::Node(node, NodeAction::Isolate(_)) => drop(self.isolated.remove(&node)),
             _ => {}
         }
+
         DemoReply::Lines(lines)
     }
 
@@ -318,15 +321,18 @@ impl Demo {
             } else {
                 names.join(", ")
             };
+
             return DemoReply::Invalid(format!(
                 "{what} has no fault (brokers and controllers with faults: {faulty})"
             ));
         }
+
         let mut lines = Vec::new();
         for fault in faults {
             lines.extend(self.play_in_both(&Command::Heal(fault.clone())));
             self.active_faults.retain(|active| *active != fault);
         }
+
         if let Some(race) = self
             .race
             .as_mut()
@@ -334,6 +340,7 @@ impl Demo {
         {
             race.end();
         }
+
         DemoReply::Lines(lines)
     }
 
@@ -350,6 +357,7 @@ impl Demo {
         let Some(world) = self.player.world() else {
             return Vec::new();
         };
+
         let truth = world.kafka().truth();
         let mut lines = Vec::new();
         for id in (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))) {
@@ -366,11 +374,13 @@ impl Demo {
                 (true, false) => "faulty",
                 (true, true) => "ok",
             };
+
             lines.push(format!(
                 "{id}: {process}, {state} in Kafka, partitions led: {}",
                 led.count()
             ));
         }
+
         let serving = truth
             .partitions()
             .filter(|id| {
@@ -381,6 +391,7 @@ impl Demo {
             "{serving} of {} partitions accept writes",
             self.settings.partitions
         ));
+
         let leader = world.leader();
         lines.push(leader.map_or_else(
             || "Tanist has no leader".to_owned(),
@@ -397,6 +408,7 @@ impl Demo {
                 lines.push("Tanist is paused".to_owned());
             }
         }
+
         lines
     }
 
@@ -462,6 +474,7 @@ mod tests {
             };
             assert!(said.contains(why), "{line}: {said}");
         }
+
         assert_eq!(demo.execute("q"), DemoReply::Quit);
         assert_eq!(demo.execute("  "), DemoReply::Lines(Vec::new()));
         assert!(lines(demo.execute("restart n1")).contains("no: n1 runs already"));

@@ -41,6 +41,7 @@ impl<T> EventQueue<T> {
             self.slots.push(Some(what));
             self.slots.len().saturating_sub(1)
         };
+
         self.order.push(Reverse((at, self.last_sequence, place)));
     }
 

@@ -74,6 +74,7 @@ impl<T> Executor<T> {
             }
             return Some((id, result));
         }
+
         None
     }
 }

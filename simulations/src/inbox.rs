@@ -65,6 +65,7 @@ impl Inbox {
         for alert in self.lists.values().flatten() {
             listed.entry(&alert.key).or_default().push(alert);
         }
+
         let mut messages = Vec::new();
         for (key, versions) in &listed {
             let known = self.active.get(*key);
@@ -78,12 +79,14 @@ impl Inbox {
             } else {
                 None
             });
+
             let Some(newest) = newest else { continue };
             messages.push(match known {
                 Some(known) => AlertMessage::Changed(known.clone(), (*newest).clone()),
                 None => AlertMessage::Begun((*newest).clone()),
             });
         }
+
         let ended = self
             .active
             .iter()
@@ -92,6 +95,7 @@ impl Inbox {
         for message in &messages {
             self.note(now, message);
         }
+
         messages
     }
 
@@ -140,6 +144,7 @@ mod tests {
             [],
             "the next leader will send it"
         );
+
         let both = Some(vec![one.clone(), other.clone()]);
         assert_eq!(
             inbox.receive(now, NodeId(2), both),
@@ -153,6 +158,7 @@ mod tests {
             inbox.receive(now, NodeId(2), list),
             [AlertMessage::Changed(other, changed)]
         );
+
         assert_eq!(inbox.receive(now, NodeId(3), None), [ended]);
         assert_eq!((inbox.begun, inbox.active().count()), (2, 1));
     }

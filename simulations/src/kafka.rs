@@ -258,9 +258,11 @@ impl Kafka {
             }
             Some(ProcessState::Dead) | None => return,
         }
+
         if task.may_change_availability() {
             self.bump_availability_version();
         }
+
         match task {
             BrokerTask::Register(attempt) => self.register(id, attempt),
             BrokerTask::FinishStartup => self.finish_startup(id),

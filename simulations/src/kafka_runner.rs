@@ -134,6 +134,7 @@ impl KafkaRunner {
         if self.bug == InjectedBug::SkipsPreflight {
             self.planned = Arc::new(planned_topology(&step));
         }
+
         let within = if self.bug == InjectedBug::SendsAfterLease {
             within + LEASE_OVERRUN
         } else {
@@ -152,14 +153,17 @@ impl KafkaRunner {
                 },
                 _ => actuator.apply(&step, term, within).await,
             };
+
             if bug == InjectedBug::ForgetsOpenRequests {
                 result.open_request = None;
             }
+
             Some(Event::StepFinished {
                 operation,
                 result: StepResult::new(&step, result),
             })
         });
+
         self.run(context);
     }
 
@@ -207,6 +211,7 @@ impl KafkaRunner {
             } else if let Some(connection) = self.connections.get_mut(&late.connection) {
                 connection.usable = None;
             }
+
             let cause = if late.is_request {
                 Cause::NoAnswer(late.within)
             } else {
@@ -214,6 +219,7 @@ impl KafkaRunner {
             };
             self.fail(late, cause);
         }
+
         self.run(context);
     }
 
@@ -243,9 +249,11 @@ impl KafkaRunner {
                 {
                     self.close(context, *number, cause);
                 }
+
                 return self.run(context);
             }
         };
+
         // The task may not need the answer any more.
         let _ = self
             .waiting
@@ -272,6 +280,7 @@ impl KafkaRunner {
             .network
             .now
             .store(context.now().0, Ordering::Relaxed);
+
         // New calls belong to the task that was polled last.
         let mut task = FIRST_PROBE_TASK;
         loop {
@@ -322,6 +331,7 @@ impl KafkaRunner {
                 let Some(id) = ids.into_iter().find(is_free) else {
                     return;
                 };
+
                 let opened_by = context.connect(id);
                 self.connections.insert(
                     connection,
@@ -350,6 +360,7 @@ impl KafkaRunner {
                 else {
                     return;
                 };
+
                 let is_request = request.is_some();
                 let closes_early =
                     self.bug == InjectedBug::ClosesBeforeCancel && purpose == Purpose::Steps;
@@ -368,6 +379,7 @@ impl KafkaRunner {
                     }
                     Some(request) => context.request(id, request),
                 };
+
                 let deadline = context.now().plus(within);
                 self.waiting.insert(
                     call,
@@ -439,6 +451,7 @@ impl KafkaRunner {
             may_have_arrived: call.is_request && !is_resent,
             message: message.to_owned(),
         };
+
         // The task may not wait any more.
         let _ = call.done.send(Err(error));
     }
@@ -524,8 +537,10 @@ fn planned_topology(step: &Step) -> Topology {
                 elr: BTreeSet::new(),
                 reassigning: false,
             };
+
             topology.partitions.insert(id, partition);
         }
     }
+
     topology
 }

@@ -62,9 +62,11 @@ impl Net {
             *newest = at;
             return [Some(at), None];
         };
+
         if fault.cut == Cut::Yes || self.rng.true_with_permille(u64::from(fault.loss_permille)) {
             return [None, None];
         }
+
         let mut late = || {
             now.plus(takes)
                 .plus(self.rng.duration_in((Duration::ZERO, fault.delay_max)))

@@ -124,6 +124,7 @@ impl SimulatedNetwork {
         } else {
             KafkaRelease(0)
         };
+
         Ok(Pong {
             sent_at,
             round_trip: self.now().since(sent_at),
@@ -162,6 +163,7 @@ impl Network for SimulatedNetwork {
             usable: sender,
             calls: self.calls.clone(),
         };
+
         self.start(Call::Open {
             connection: number,
             broker,
@@ -210,6 +212,7 @@ impl Network for SimulatedNetwork {
             Request::BrokerSettings | Request::TopicSettings(_) => ClusterRequest::DescribeConfigs,
             other => other.into(),
         };
+
         Ok(
             match self.send(connection, Some(request), within).await?.0 {
                 // A real client knows this from the greeting, and sends nothing.
@@ -325,6 +328,7 @@ fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
         .iter()
         .map(|(id, position)| (*id, position.log_end))
         .chain(voters);
+
     let fetched = quorum
         .voters
         .iter()

@@ -86,6 +86,7 @@ impl Interventions {
         if is_requested || is_approved && plan.risk > Risk::Reversible {
             self.cluster_changed_at.get_or_insert(now);
         }
+
         self.has_approved_failover |= is_approved && matches!(plan.origin, Origin::Finding { .. });
     }
 
@@ -200,6 +201,7 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
             "{acks_one} more acks=1 records are lost than with Kafka alone"
         ));
     }
+
     if with_tanist.lost_acks_all > kafka_alone.lost_acks_all {
         judgement.harm = Some("more acks=all records are lost than with Kafka alone".to_owned());
     }
@@ -207,6 +209,7 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
     if judgement.harm.is_some() {
         judgement.verdict = Verdict::Worse;
     }
+
     judgement
 }
 
@@ -230,6 +233,7 @@ impl RefusedTimes {
                 return verdict;
             }
         }
+
         Verdict::Worse
     }
 }
@@ -247,6 +251,7 @@ fn refused_times(
         .map(|(at, _)| *at)
         .collect();
     moments.insert(with_tanist.ended_at);
+
     // A fault can also hit the leader of a partition that refuses writes already.
     moments.extend(with_tanist.faults.iter().map(|fault| fault.began_at));
 
@@ -260,6 +265,7 @@ fn refused_times(
         else {
             continue;
         };
+
         if previous.is_some_and(|previous| previous.leader != own.leader) {
             led_since = at;
             // If Kafka elects by itself, it follows the order of replicas that the last plan has
@@ -269,9 +275,11 @@ fn refused_times(
                 .last_plan_for(id, at)
                 .unwrap_or(at);
         }
+
         if previous.is_some_and(|previous| previous.leader_epoch != own.leader_epoch) {
             times.allowance += LEADER_CHANGE_PAUSE + metadata_delay(with_tanist.faults, at);
         }
+
         previous = Some(own);
 
         // Before Tanist has done anything, it gets neither credit nor blame.
@@ -300,6 +308,7 @@ fn refused_times(
             fault.is_recent_at(at, AFTEREFFECTS_MAX)
                 && alone.is_some_and(|alone| hits_only_with_tanist(fault, own, alone))
         });
+
         // After another fault, Kafka alone can happen to elect a broker that cannot fetch. That
         // cures the partition.
         let is_cured_by_chance = with_tanist.faults.iter().any(|fault| {
@@ -309,6 +318,7 @@ fn refused_times(
                 && state_at(other_states, fault.began_at)
                     .is_some_and(|then| then.leader != other.leader)
         });
+
         if is_cured_by_chance || faults.clone().any(|fault| fault.began_at >= elected_at) {
             bad_luck = Some(Verdict::WorseByLaterFault);
         } else if faults.any(|fault| was_hidden_at(fault, elected_at)) {
@@ -336,6 +346,7 @@ fn refused_times(
             None => {}
         }
     }
+
     times
 }
 

@@ -92,6 +92,7 @@ impl Machine {
             InjectedBug::SingleNodeRaft => Members::voters([id]),
             _ => Members::voters(setup.voters.iter().copied()),
         };
+
         Self {
             id,
             // Monotonic clocks start anywhere.
@@ -120,6 +121,7 @@ impl Machine {
         if setup.injected == InjectedBug::SlowElections {
             options.election_ticks = SLOW_ELECTION_TICKS;
         }
+
         let raft_tick = options.tick;
         let (peer, first) = Peer::start(options, recovered)
             .map_err(|error| StartError::RaftLog(error.to_string()))?;
@@ -134,6 +136,7 @@ impl Machine {
             monitor.with(|monitor| *monitor = Monitor::default());
             process.answer_questions(monitor.clone());
         }
+
         self.process = Some(process);
         Ok(())
     }

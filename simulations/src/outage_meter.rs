@@ -88,6 +88,7 @@ impl OutageMeter {
             acks_all_unavailable: refusing,
             history: PartitionHistory::new(),
         };
+
         meter.sample(kafka, now);
         meter
     }
@@ -205,6 +206,7 @@ impl OutageTimes {
         for (id, since) in &self.since {
             add(&mut spans, *id, now.since(*since));
         }
+
         Outage {
             partitions: count(spans.len()),
             longest: spans.values().copied().max().unwrap_or_default(),
@@ -260,6 +262,7 @@ mod tests {
         for (at_ms, without) in samples {
             times.update(&set(without), Timestamp(at_ms * 1000));
         }
+
         let ms = Duration::from_millis;
         let outage = times.outage(Timestamp(400_000));
         assert_eq!(
@@ -312,6 +315,7 @@ mod tests {
             Client::Operator(1),
             Endpoint::Controller(plan.controllers[0]),
         );
+
         let throttled = ThrottledReplicas {
             leader: ReplicaSelection::All,
             follower: ReplicaSelection::All,
@@ -324,6 +328,7 @@ mod tests {
                 throttled,
             },
         );
+
         for broker in [1, 2, 3].map(BrokerId) {
             let rates = ThrottleRates {
                 leader_bytes_per_s: Some(1),
@@ -335,6 +340,7 @@ mod tests {
                 ClusterRequest::SetThrottleRates { broker, rates },
             );
         }
+
         now = run(&mut kafka, &mut meters, now, 1);
         let stop: Fault = "stop b1".parse().unwrap();
         kafka.inject(now, &stop).unwrap();
@@ -343,6 +349,7 @@ mod tests {
         now = run(&mut kafka, &mut meters, now, 45);
         let [needed, always] = meters.map(|meter| meter.summary(&kafka, now));
         assert_eq!(needed, always);
+
         // The session of 9 s, and what is left of the 30 s after the broker has returned.
         assert!(
             needed.acks_all_unavailable.longest > Duration::from_secs(20)

@@ -150,6 +150,7 @@ impl RandomWorld {
                     .to_owned();
                 count(&mut run.faults, kind);
             }
+
             let timeline = player.run(&command);
             timeline
                 .iter()
@@ -161,6 +162,7 @@ impl RandomWorld {
                 on_progress(world.now().since(Timestamp(0)));
             }
         }
+
         if let Some(world) = player.world() {
             run.span = world.now().since(Timestamp(0));
             run.trace = world.trace();
@@ -168,6 +170,7 @@ impl RandomWorld {
             run.detection = world.detection_stats();
             run.check_counts.clone_from(world.check_counts());
         }
+
         run.violation = player.violation().cloned();
         run.comparison = player.judgement().cloned();
         if run
@@ -177,6 +180,7 @@ impl RandomWorld {
         {
             run.violation = self.violation_without_changes(episodes);
         }
+
         run
     }
 
@@ -193,6 +197,7 @@ impl RandomWorld {
                 }
             )
         });
+
         if others.len() == episodes.len() {
             return None;
         }
@@ -212,6 +217,7 @@ impl RandomWorld {
                 );
             }
         }
+
         timed_commands.sort_by_key(|timed| (timed.0, timed.1));
         let mut commands = vec![
             Command::World(Box::new(self.settings())),
@@ -225,6 +231,7 @@ impl RandomWorld {
             }
             commands.push(command);
         }
+
         // If another broker's disk is slow, a shutdown may end after the command that starts the
         // broker again. Repeat that command.
         let restarts: Vec<Command> = episodes
@@ -235,6 +242,7 @@ impl RandomWorld {
             commands.push(Command::Run(SHUTDOWN_TIMEOUT));
             commands.extend(restarts);
         }
+
         // A request to a stopped controller is lost, so reset the settings once a controller is
         // active.
         let resets = self.reset_commands(episodes);
@@ -242,6 +250,7 @@ impl RandomWorld {
             commands.push(Command::Run(CONTROLLER_ELECTION_TIMEOUT));
             commands.extend(resets);
         }
+
         // A `resume` to a dead node is lost, so ask all nodes.
         for via in [1, 2, 3].map(NodeId) {
             commands.push(Command::Operator {
@@ -250,6 +259,7 @@ impl RandomWorld {
                 action: OperatorAction::Resume,
             });
         }
+
         commands.extend(
             RareSettings::draw(self)
                 .final_node_fault
@@ -307,6 +317,7 @@ fn count_record(sums: &mut BTreeMap<String, u64>, event: &TimelineEvent) {
     let TimelineEvent::RecordCommitted(_, record) = event else {
         return;
     };
+
     match &record.body {
         Body::IncidentOpened(finding)
         | Body::FailedAgain(finding)

@@ -73,6 +73,7 @@ impl SimulatedReviewer {
             }
             steady => steady,
         };
+
         let takes = rng.duration_in(ANSWER_TIME);
         match mood {
             Self::Approves => (takes, valid_review(brief, ReviewVerdict::Approve)),
@@ -100,6 +101,7 @@ fn valid_review(brief: &ReviewBrief, verdict: ReviewVerdict) -> Review {
             &format!(r#"{{"because":["{id}"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#),
         )
     });
+
     let valid = answers
         .into_iter()
         .find(|answer| matches!(answer, ReviewAnswer::Valid(_)));

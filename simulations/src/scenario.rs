@@ -73,6 +73,7 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
             played.push_str(&line);
             played.push('\n');
         }
+
         let messages = player.failures().get(before..).unwrap_or_default();
         failures.extend(
             messages
@@ -81,10 +82,12 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
         );
         expected |= matches!(block.command, Command::Expect(Expectation::Violation(_)));
     }
+
     played.push_str(&script.trailing_text);
     if let (Some(violation), false) = (player.violation(), expected) {
         failures.push(violation.to_string());
     }
+
     let (span, trace, statistics) = match player.world() {
         Some(world) => (
             world.now().since(Timestamp(0)),

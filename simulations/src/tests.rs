@@ -98,6 +98,7 @@ fn request_to_a_dead_leader_is_answered() {
     let ticket = world.send_operator_request(follower, "ada", pause);
     run(&mut world, 10);
     let answer = world.take_answer(ticket);
+
     assert!(
         matches!(
             answer,
@@ -147,6 +148,7 @@ fn consumers_do_not_change_the_run() {
             consumers,
             ..WorldSetup::new(11, kafka)
         });
+
         run(&mut world, 15);
         for text in ["stop b2", "client-freeze b3", "kill b1"] {
             world.inflict(&fault(text)).expect("the broker is running");
@@ -154,10 +156,12 @@ fn consumers_do_not_change_the_run() {
             world.heal(&fault(text)).expect("the fault is active");
             run(&mut world, 4);
         }
+
         // Wait until Kafka has fenced b1, in case Tanist does not act on so many faults.
         run(&mut world, 15);
         (world.trace(), world.statistics(), world.nothing_lost())
     };
+
     let (alone, without, _) = play(false);
     let (beside, with, whole) = play(true);
     assert_eq!(alone, beside);
@@ -193,6 +197,7 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
         mode: Mode::Observe,
         ..Policy::default()
     };
+
     let mut world = World::new(&WorldSetup {
         policy,
         ..WorldSetup::new(11, kafka)
@@ -202,6 +207,7 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
     for text in faults {
         world.inflict(&fault(text)).expect("the broker is running");
     }
+
     run(&mut world, seconds);
     let check = RestartCheck {
         broker: BrokerId(broker),
@@ -213,6 +219,7 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
     let Some(OperatorResponse::RestartCheck(answer)) = world.take_answer(ticket) else {
         panic!("no answer")
     };
+
     let before = refusing(&world);
     world
         .inflict(&fault(&format!("terminate b{broker}")))
@@ -224,6 +231,7 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
         .values()
         .map(|count| usize::try_from(*count).unwrap())
         .sum::<usize>();
+
     assert!(
         !answer.may_restart || before.saturating_sub(after) <= relieved,
         "{faults:?}, {broker}: {answer:?}"
@@ -239,6 +247,7 @@ fn restart_is_allowed_if_it_stops_nothing() {
         assert_eq!(restart(1, not_copied, seconds), (true, 3, 0));
         assert_eq!(restart(4, not_copied, seconds), (false, 3, 6));
     }
+
     // It would stop nothing more, but b1 has an open incident.
     assert_eq!(restart(2, not_copied, 10), (false, 3, 3));
     assert_eq!(restart(2, not_copied, 45), (false, 3, 3));

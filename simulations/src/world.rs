@@ -186,6 +186,7 @@ impl World {
             brokers: plan.kafka.brokers.iter().map(|broker| broker.id).collect(),
             injected: plan.bug,
         };
+
         let mut clocks = SimRng::for_purpose(plan.seed, "clocks");
         let kafka = Kafka::new(&adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
         let consumers = if plan.consumers {
@@ -198,6 +199,7 @@ impl World {
             .partitions()
             .filter_map(|id| Some((id, truth.replicas(id)?.to_vec())))
             .collect();
+
         let mut world = Self {
             now: plan.kafka.start,
             wall_start_ms: WALL_START_MS,
@@ -238,10 +240,12 @@ impl World {
                 .map(|every| SimulatedOperator::new(every, plan.kafka.start)),
             muted: None,
         };
+
         for id in voters {
             // A new disk can always be read.
             let _ = world.start(id);
         }
+
         world.statistics.restarts = 0;
         world
     }
@@ -285,6 +289,7 @@ impl World {
                 return Ok(true);
             }
         }
+
         Ok(false)
     }
 
@@ -301,12 +306,14 @@ impl World {
                 self.consumers.run_next(&mut self.kafka);
                 continue;
             }
+
             let kafka_first = kafka_due
                 .is_some_and(|kafka_due| node_due.is_none_or(|node_due| kafka_due <= node_due));
             let Some(at) = (if kafka_first { kafka_due } else { node_due }).filter(|at| *at <= end)
             else {
                 break;
             };
+
             self.measure_until(at);
             self.now = self.now.max(at);
             if kafka_first {
@@ -318,6 +325,7 @@ impl World {
                 self.deliver(arrival)?;
             }
         }
+
         self.measure_until(end.plus(Duration::from_micros(1)));
         self.now = end;
         self.kafka.advance(end);
@@ -527,6 +535,7 @@ impl World {
             (!has_demoted && !self.checks.has_wanted_replicas(*id, order, replicas))
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
+
         wrong.and_then(|what| scene.violation("L5", what))
     }
 }

@@ -32,6 +32,7 @@ impl<A: Actuator> Actuator for Isolator<A> {
         else {
             return self.kafka.apply(step, term, within).await;
         };
+
         let result = match run(program, arguments, *broker, TIME_LIMIT).await {
             Ok(()) => Ok(StepStatus::Done {
                 applied: PartitionSet::default(),
@@ -70,6 +71,7 @@ async fn run(
     {
         command.env_remove(name);
     }
+
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -84,10 +86,12 @@ async fn run(
             limit.as_secs_f32()
         ));
     };
+
     let output = output.map_err(|error| format!("cannot wait for {program}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
+
     let errors = String::from_utf8_lossy(&output.stderr);
     let last_line = errors
         .lines()
@@ -124,6 +128,7 @@ mod tests {
             TIME_LIMIT,
         )
         .await;
+
         assert_eq!(
             failed.unwrap_err(),
             "sh has ended with exit status: 255: no route to host"
@@ -133,6 +138,7 @@ mod tests {
             hung.unwrap_err(),
             "sh has not ended within 0.1 s, and was stopped"
         );
+
         let missing = run(
             "no-such-program",
             &["secret".to_owned()],

@@ -90,6 +90,7 @@ impl LanguageModel {
             writing.asked_at = clock::now();
             writing.progress.clone()
         };
+
         let has_ended = |turn: &ModelTurn| !matches!(turn, ModelTurn::Writing(_));
         if timeout(CHAT_UPDATE_INTERVAL, progress.wait_for(has_ended))
             .await
@@ -97,6 +98,7 @@ impl LanguageModel {
         {
             return ModelTurn::Writing(progress.borrow().text().to_owned());
         }
+
         self.writing
             .lock()
             .await
@@ -116,6 +118,7 @@ impl LanguageModel {
                     .map_or_else(ModelTurn::Failed, ModelTurn::Message),
             );
         });
+
         Writing {
             after: messages.to_vec(),
             progress,
@@ -142,6 +145,7 @@ impl LanguageModel {
             answer.add(&part.map_err(reason)?);
             progress.send_replace(ModelTurn::Writing(answer.text.clone()));
         }
+
         answer.into_message()
     }
 
@@ -178,6 +182,7 @@ impl LanguageModel {
                 answered => break answered?,
             }
         };
+
         self.format.store(
             (self.format.load(Ordering::Relaxed) + skipped) % FORMATS.len(),
             Ordering::Relaxed,
@@ -195,12 +200,14 @@ impl Reviewer for LanguageModel {
         let Ok(mut last) = timeout(deadline, self.last_review.lock()).await else {
             return skipped_review(brief, NoReview::Busy);
         };
+
         if let Some((_, review)) = last
             .as_ref()
             .filter(|(at, last)| last.brief == *brief && age(*at) < REUSE_REVIEW_FOR)
         {
             return review.clone();
         }
+
         let answered = timeout(deadline.saturating_sub(age(asked_at)), self.ask(brief)).await;
         let review = Review {
             model: Some(self.options.model.clone()),
@@ -210,12 +217,14 @@ impl Reviewer for LanguageModel {
             latency_ms: u32::try_from(age(asked_at).as_millis()).unwrap_or(u32::MAX),
             ..skipped_review(brief, NoReview::Off)
         };
+
         match review.answer {
             ReviewAnswer::Valid(_) => *last = Some((clock::now(), review.clone())),
             ReviewAnswer::NoReview(reason) => {
                 tracing::warn!(%reason, "the language model gave no review")
             }
         }
+
         review
     }
 }

@@ -157,6 +157,7 @@ pub fn start(
         history_sender,
         options.configured_members,
     );
+
     tokio::spawn(vital(task.run(
         first_outputs,
         tick,
@@ -168,6 +169,7 @@ pub fn start(
         handle: handle.clone(),
         events,
     };
+
     Ok(StartedLedger {
         ledger,
         handle,
@@ -192,6 +194,7 @@ pub async fn transfer_leadership(
     if status.peer.leadership.role != RaftRole::Leading {
         return;
     }
+
     // Choose the reachable voter with the longest log, because it catches up fastest.
     let up = |node: &NodeId| *node != me && status.links.get(node).is_some_and(|link| link.up);
     let votes = |node: &NodeId| status.peer.members.voters.contains(node);
@@ -203,6 +206,7 @@ pub async fn transfer_leadership(
     let Some((target, _)) = candidates.max_by_key(|(node, index)| (**index, **node)) else {
         return;
     };
+
     tracing::info!("transferring the Raft leadership to {target}");
     ledger.command(LedgerCommand::TransferLeadership(*target));
     let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));

@@ -135,6 +135,7 @@ impl Notifier {
                 _tasks: tasks,
             };
         }
+
         let options = Arc::new(options);
         let alerts = read_file(&options.file).await;
         let shared = Arc::new(watch::Sender::new(Shared {
@@ -147,6 +148,7 @@ impl Notifier {
                 ReceiverTask::new(receiver.clone(), Arc::clone(&options), Arc::clone(&shared));
             tasks.spawn(task.run(Arc::clone(&problems_sender)));
         }
+
         tasks.spawn(keep_silences(
             Arc::clone(&options),
             shared.subscribe(),
@@ -159,6 +161,7 @@ impl Notifier {
             inputs.to_peers,
             options.timing.share_interval,
         ));
+
         tasks.spawn(follow(
             options,
             shared,
@@ -189,6 +192,7 @@ pub async fn send_sample(
         ended_wall_ms,
         deliveries,
     };
+
     let mut known = Delivery::default();
     for change in [AlertUpdate::Opened, AlertUpdate::Closed] {
         alert.ended_wall_ms = (change == AlertUpdate::Closed).then_some(now_wall_ms);
@@ -203,6 +207,7 @@ pub async fn send_sample(
         let message_id = receiver.send(message, ca).await?;
         progress::note_delivery(&mut known, &alert, change, message_id, now_wall_ms);
     }
+
     Ok(())
 }
 
@@ -228,6 +233,7 @@ async fn follow(
         let now = clock::now();
         let now_wall_ms = clock::wall_ms();
         let active = notifications.borrow_and_update().clone();
+
         shared.send_if_modified(|shared| {
             let before = shared.clone();
             forget_old(&mut shared.alerts, &wishes, now_wall_ms);
@@ -250,6 +256,7 @@ async fn follow(
                     missing.clear();
                 }
             }
+
             shared.sending_since != before.sending_since || shared.alerts != before.alerts
         });
     }
@@ -295,6 +302,7 @@ async fn write_file(path: PathBuf, mut shared: watch::Receiver<Shared>) {
         if alerts == written {
             continue;
         }
+
         let stored = StoredAlerts {
             stored_wall_ms: clock::wall_ms(),
             alerts,
@@ -304,6 +312,7 @@ async fn write_file(path: PathBuf, mut shared: watch::Receiver<Shared>) {
             Ok(()) => tokio::fs::rename(&part, &path).await,
             Err(error) => Err(error),
         };
+
         match result {
             Ok(()) => written = stored.alerts,
             Err(error) => tracing::warn!(

@@ -129,6 +129,7 @@ impl PeerLinks {
             address: listen,
             source,
         };
+
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let shared = Arc::new(Shared {
@@ -139,6 +140,7 @@ impl PeerLinks {
             incoming: Mutex::new(BTreeMap::new()),
             events,
         });
+
         let listener = tokio::spawn(inbound::listen(Arc::clone(&shared), listener));
         let links = Self {
             shared,
@@ -179,6 +181,7 @@ impl PeerLinks {
             }
             keep
         });
+
         for (node, address) in peers {
             if *node != self.shared.identity.node && !outgoing.contains_key(node) {
                 let outbox = Arc::new(Outbox::default());
@@ -238,6 +241,7 @@ impl Shared {
                 format!("{} is not in `peers` of this node", peer.node),
             ));
         }
+
         let first_contact = {
             let mut store_ids = lock(&self.known_store_ids);
             match store_ids.get(&peer.node) {
@@ -252,6 +256,7 @@ impl Shared {
                 None => store_ids.insert(peer.node, peer.store_id).is_none(),
             }
         };
+
         if first_contact {
             self.emit(LinkEvent::FirstContact {
                 node: peer.node,
@@ -259,6 +264,7 @@ impl Shared {
             })
             .await;
         }
+
         Ok(())
     }
 

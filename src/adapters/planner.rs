@@ -52,5 +52,6 @@ fn start(name: &str, results: mpsc::Sender<Event>) -> io::Result<mpsc::Sender<Bo
                 }
             }
         })?;
+
     Ok(jobs)
 }

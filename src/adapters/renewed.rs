@@ -81,6 +81,7 @@ mod tests {
                 .set_modified(changed)
                 .unwrap();
         };
+
         write("1", 0);
         let read = file.clone();
         let number = Renewed::new(vec![file.clone()], move || {

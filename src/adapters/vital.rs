@@ -41,6 +41,7 @@ mod tests {
             let task = runtime.spawn(vital(async { panic!("on purpose") }));
             return drop(runtime.block_on(task));
         }
+
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args([
             "--exact",

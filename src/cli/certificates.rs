@@ -38,6 +38,7 @@ pub(crate) fn create(
             render::json::line("certificates", serde_json::json!(names))
         )?,
     }
+
     Ok(ExitStatus::Yes)
 }
 

@@ -49,14 +49,17 @@ pub(crate) async fn chat(
     if prompt == Prompt::Shown {
         out.write_all(WELCOME.as_bytes())?;
     }
+
     loop {
         if prompt == Prompt::Shown {
             out.write_all(PROMPT.as_bytes())?;
         }
+
         out.flush()?;
         let Some(line) = lines.next() else {
             return Ok(ExitStatus::Yes);
         };
+
         let line = line?;
         match line.trim() {
             "" => {}
@@ -160,6 +163,7 @@ mod tests {
             _ if line.ends_with("...") => ModelTurn::Writing(line.replace("...", "")),
             _ => ModelTurn::Message(ChatMessage::Model(line.to_owned())),
         };
+
         let turns = script.lines().map(turn).collect();
         let mut node = ScriptedNode {
             turns,
@@ -171,6 +175,7 @@ mod tests {
             style: Style::plain(200),
             terminal_lines: None,
         };
+
         let mut out = Vec::new();
         let lines = typed.iter().map(|line| Ok((*line).to_owned()));
         chat(&mut node, lines, Prompt::Hidden, style, &mut out)
@@ -277,6 +282,7 @@ mod tests {
                 1,
             ),
         ];
+
         for (script, expected, requests) in cases {
             let (text, node) = converse(script, &["what now?"]).await;
             assert!(text.contains(expected), "{script}: {text}");
@@ -314,6 +320,7 @@ mod tests {
             &["b4 is on fire"],
         )
         .await;
+
         for node in [chosen, suggested] {
             let Some(RequestBody::Change(command)) = node.asked.last() else {
                 panic!("{:?}", node.asked)
@@ -333,6 +340,7 @@ mod tests {
             text.contains("> status\nno broker is in maintenance"),
             "{text}"
         );
+
         let person = |text: &str| ChatMessage::Person(text.to_owned());
         let model = ChatMessage::Model("b2 is down.".to_owned());
         assert_eq!(

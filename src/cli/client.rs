@@ -48,6 +48,7 @@ pub(super) async fn send(
             AskError::Unreachable { address, why }
         }
     };
+
     let (client, origin) = client(address, tls).map_err(|source| AskError::Tls {
         address: address.clone(),
         source,
@@ -64,12 +65,14 @@ pub(super) async fn send(
             .map_err(unreadable)?,
         )
         .timeout(body.rule().within.saturating_add(ANSWER_MARGIN));
+
     let response = request.send().await.map_err(failed)?;
     let status = response.status();
     let json = response.bytes().await.map_err(failed)?;
     if status.is_success() {
         return serde_json::from_slice(&json).map_err(unreadable);
     }
+
     let problem: Value = serde_json::from_slice(&json).unwrap_or_default();
     let why = problem
         .get("detail")
@@ -101,6 +104,7 @@ fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, Strin
         .redirect(redirect::Policy::none())
         .retry(retry::never())
         .tls_certs_only([]);
+
     let (builder, origin) = match (address, tls) {
         (ApiAddress::Unix(path), _) => (
             builder.unix_socket(path.as_path()),
@@ -117,6 +121,7 @@ fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, Strin
             )
         }
     };
+
     Ok((builder.build().map_err(unusable)?, origin))
 }
 
@@ -198,6 +203,7 @@ impl ApiEndpoint {
         if let Ok(answer) = tokio::time::timeout(PLANNING_NOTICE_AFTER, &mut answer).await {
             return answer;
         }
+
         // The notice must not get into the output, which may be JSON. The answer counts even if it
         // cannot be written.
         let _ = writeln!(
@@ -228,6 +234,7 @@ impl ApiEndpoint {
                 }
             }
         }
+
         first
     }
 }

@@ -46,6 +46,7 @@ pub(super) async fn follow_change(
         .await?;
     let status = style.print(&answer, out)?;
     let is_open = matches!(&answer, OperatorResponse::Change(view) if view.summary.status != ChangeStatus::Done);
+
     // Scripts must notice that the leaders have not moved.
     Ok(if status == ExitStatus::Yes && is_open {
         ExitStatus::Held
@@ -68,6 +69,7 @@ pub(super) async fn await_maintenance(
         } => !demoted.is_disjoint(brokers),
         _ => false,
     };
+
     // The status has only changes that have not ended.
     let waits = |status: &StatusView| status.changes.iter().any(is_demotion);
     let still_lead = |status: &StatusView| {
@@ -77,6 +79,7 @@ pub(super) async fn await_maintenance(
             .filter(|broker| brokers.contains(&broker.id));
         status.mode != Mode::Observe && chosen.any(|broker| broker.partitions_led > 0)
     };
+
     let mut status = await_leaders(node).await?;
     for _ in 0..METADATA_POLLS_MAX {
         if waits(&status) || !still_lead(&status) {
@@ -84,6 +87,7 @@ pub(super) async fn await_maintenance(
         }
         status = await_leaders(node).await?;
     }
+
     if style.format == OutputFormat::Table {
         for text in brokers
             .iter()
@@ -92,6 +96,7 @@ pub(super) async fn await_maintenance(
             writeln!(out, "{}", text.plain())?;
         }
     }
+
     // Scripts must notice that the leaders have not moved.
     Ok(if waits(&status) || still_lead(&status) {
         ExitStatus::Held
@@ -110,6 +115,7 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>
         change.request.demotes_or_promotes() && change.status == ChangeStatus::Running && goes_on
     };
     let mut last = None;
+
     for _ in 0..POLLS_MAX {
         // A node that does not lead learns of the change a moment after the answer.
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -120,5 +126,6 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>
             break;
         }
     }
+
     last.context("the node has not said whether the leaders have moved: see `tanist status`")
 }

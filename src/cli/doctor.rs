@@ -64,6 +64,7 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
             .into());
         }
     };
+
     write!(std::io::stdout(), "{text}")?;
     Ok(ExitStatus::Yes)
 }
@@ -78,6 +79,7 @@ async fn resources_safe_to_extend(
         .allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT)
         .await?
         .body;
+
     // Every broker checks the right first, even if it is not the group's coordinator.
     let group = connection
         .commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT)
@@ -93,6 +95,7 @@ async fn resources_safe_to_extend(
                 .any(|(_, commits)| matches!(commits, Err(code) if is_denial(*code))),
         ),
     ];
+
     let restricted: Vec<ResourceType> = types
         .into_iter()
         .filter_map(|(kind, is_restricted)| is_restricted.then_some(kind))
@@ -103,6 +106,7 @@ async fn resources_safe_to_extend(
         Err(WireError::Denied { .. }) => BTreeSet::new(),
         Err(error) => return Err(error),
     };
+
     Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
@@ -128,6 +132,7 @@ pub(super) async fn run(
             mode_source,
         ),
     };
+
     let known = CheckupSettings {
         mode,
         mode_source,
@@ -140,6 +145,7 @@ pub(super) async fn run(
         unreachable,
         ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await
     };
+
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
     let style = OutputStyle::for_stdout(output);
     let status = style.print(&answer, &mut std::io::stdout())?;
@@ -182,6 +188,7 @@ async fn examine_model(
     let (Some(model), Some(name)) = (language_model(settings)?, &settings.model) else {
         return Ok(true);
     };
+
     let bar = ProgressBar {
         of: "questions to the language model",
     };
@@ -195,6 +202,7 @@ async fn examine_model(
         ),
         OutputFormat::Json => render::json::line("exam", serde_json::to_value(&result)?),
     };
+
     write!(std::io::stdout(), "{text}")?;
     Ok(result.can_review()
         && (result.can_check_rules() || !has_rules)
@@ -213,9 +221,11 @@ async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Bo
         .await
         .ok()?
         .ok()?;
+
     let OperatorResponse::Status(status) = answer else {
         return None;
     };
+
     // Without an entry for the socket, the settings name the default one, which can belong to a
     // node for another cluster.
     status

@@ -69,6 +69,7 @@ pub(super) async fn save(
             file.display()
         )
     })?;
+
     let name = file.to_string_lossy();
     let bytes = u64::try_from(content.len()).unwrap_or(u64::MAX);
     let text = match style.format {
@@ -82,6 +83,7 @@ pub(super) async fn save(
             serde_json::json!({ "file": name, "bytes": bytes }),
         ),
     };
+
     out.write_all(text.as_bytes())?;
     Ok(ExitStatus::Yes)
 }
@@ -101,6 +103,7 @@ pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<Operat
             file.display()
         );
     }
+
     let mut entries = Vec::new();
     for line in lines()?.skip(1) {
         let link = from_line(&line.with_context(unreadable)?)?;
@@ -120,5 +123,6 @@ pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<Operat
             });
         }
     }
+
     Ok(replay::answer(question, &entries))
 }

@@ -101,6 +101,7 @@ mod tests {
                 "{name} in {help}"
             );
         }
+
         let mut grouped: Vec<&str> = GROUPS
             .iter()
             .flat_map(|(_, names)| names.iter().copied())

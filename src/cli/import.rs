@@ -34,6 +34,7 @@ pub(super) fn run(
             render::json::line("config_import", to_json(&imported))
         )?,
     }
+
     Ok(ExitStatus::Yes)
 }
 
@@ -115,6 +116,7 @@ fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> any
         ))
         .into());
     }
+
     std::fs::create_dir_all(folder)
         .with_context(|| format!("cannot create {}", folder.display()))?;
     for file in files {
@@ -125,6 +127,7 @@ fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> any
             )
         })?;
     }
+
     Ok(())
 }
 
@@ -137,6 +140,7 @@ fn write_secret(file: &NewFile, existing: ExistingFiles) -> io::Result<()> {
             Ok(()) | Err(_) => {}
         }
     }
+
     let mut new = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -159,6 +163,7 @@ fn summary(imported: &Imported) -> String {
         ("Read and not needed", &imported.ignored),
         ("To do", &to_do),
     ];
+
     let filled = parts.into_iter().filter(|(_, lines)| !lines.is_empty());
     filled
         .map(|(title, lines)| format!("\n{title}:\n  {}\n", lines.join("\n  ")))
@@ -197,6 +202,7 @@ mod tests {
             };
             write_files(folder.path(), &[file], existing)
         };
+
         write("first", ExistingFiles::Keep).unwrap();
         assert!(
             write("second", ExistingFiles::Keep)

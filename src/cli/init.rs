@@ -47,6 +47,7 @@ pub(super) async fn rejoin(
         store_id,
         &RecoveredState::awaiting_admission(),
     )?;
+
     let words = format!(
         "{} is ready: start node {} with `tanist run`. It joins as a learner and votes once it \
          has caught up",
@@ -107,6 +108,7 @@ fn prepare(
         cluster: cluster.clone(),
         node: settings.node.id,
     };
+
     RaftStore::init(&raft_dir(settings), &owner, store_id, first)?;
     let file = dir.join(CLUSTER_FILE);
     std::fs::write(&file, format!("{cluster}\n"))
@@ -119,6 +121,7 @@ async fn find_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
     if let Some(cluster) = &settings.node.cluster {
         return Ok(cluster.clone());
     }
+
     query_cluster_id(&KafkaAccess::from_settings(settings))
         .await
         .map_err(|error| {
@@ -155,6 +158,7 @@ async fn ask_peers(
     let Some((peer, reason)) = refused else {
         return Ok(());
     };
+
     let message = format!(
         "node {peer} refuses node {}: {reason}. If this node replaces one that has lost its data \
          directory, give it a new id in the settings of all three nodes and run `tanist node \

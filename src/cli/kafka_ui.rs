@@ -142,6 +142,7 @@ impl KafkaUi {
                 property.to_uppercase().replace('.', "_")
             )
         };
+
         written.cloned().or(own).unwrap_or_else(general)
     }
 
@@ -164,6 +165,7 @@ impl KafkaUi {
             (!names.is_empty())
                 .then(|| format!("Tanist does not use {}: {instead}", join_and(names)))
         };
+
         UNUSED.iter().filter_map(line).collect()
     }
 }

@@ -24,6 +24,7 @@ pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
              and run: claude mcp add tanist -- tanist mcp"
         )?;
     }
+
     let input = File::from_std(io::stdin().as_fd().try_clone_to_owned()?.into());
     let output = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
     AssistantServer(node)

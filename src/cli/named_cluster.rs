@@ -101,6 +101,7 @@ impl NamedCluster {
                 )
                 .into());
         }
+
         let folder = TemporaryFolder(
             std::env::temp_dir().join(format!("{FOLDER}{}", Uuid::new_v4().simple())),
         );
@@ -113,6 +114,7 @@ impl NamedCluster {
                     folder.0.display()
                 )
             })?;
+
         let import = |properties: &Properties| {
             import_properties(
                 properties,
@@ -127,6 +129,7 @@ impl NamedCluster {
             .map(import)
             .transpose()
             .map_err(|error| self.reworded(&error))?;
+
         let (login, ignored) = imported
             .map(|imported| (imported.settings, imported.ignored))
             .unwrap_or_default();
@@ -137,6 +140,7 @@ impl NamedCluster {
         {
             tracing::warn!("{line}");
         }
+
         let login = login
             .lines()
             .filter(|line| !line.contains("kafka.bootstrap."));
@@ -180,6 +184,7 @@ impl NamedCluster {
                 },
             );
         }
+
         let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
         let mut reworded = String::new();
         let mut before = "";
@@ -194,6 +199,7 @@ impl NamedCluster {
             reworded += &own.map_or_else(|| piece.to_owned(), |own| piece.replacen(word, &own, 1));
             before = word;
         }
+
         reworded
     }
 
@@ -216,6 +222,7 @@ impl NamedCluster {
             None if is_property && !self.servers.contains(word) => word,
             None => return None,
         };
+
         Some(self.kafka_ui.as_ref().map_or_else(
             || property.to_owned(),
             |kafka_ui| kafka_ui.variable_of(property),
@@ -258,6 +265,7 @@ mod tests {
             (variables.name().as_deref(), variables.port()),
             (Some("shop"), 8080)
         );
+
         let (settings, _folder) = NamedCluster::from_kafka_ui(variables).settings().unwrap();
         assert_eq!(settings.kafka.bootstrap_servers.len(), 2);
         assert_eq!(settings.brokers_security.sasl_user.as_deref(), Some("ui"));
@@ -316,6 +324,7 @@ mod tests {
             of_variables(&[("@BOOTSTRAP_SERVERS", "kafka")]),
             refusal(NamedCluster::from_arguments("kafka".to_owned(), None).unwrap()),
         ];
+
         expect![[r#"
             cannot use the variables of kafka-ui:
               cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_SSL_TRUSTSTORELOCATION or the file's permissions

@@ -50,6 +50,7 @@ pub(super) async fn run_query(
                 // Scripts must notice that Tanist has not accepted the request.
                 return Ok(ExitStatus::No);
             }
+
             match (&body, &answer) {
                 (
                     RequestBody::BeginMaintenance { brokers, .. },
@@ -131,6 +132,7 @@ pub(super) async fn run_query(
             return dry_run::save(&mut node, &file, anonymous, style, out).await;
         }
     };
+
     style.print(&answer, out)
 }
 
@@ -182,6 +184,7 @@ async fn list_partitions(
     let OperatorResponse::Partitions(mut view) = answer else {
         return Ok(answer);
     };
+
     while let Some(last) = view.more_after.take() {
         query.page = PartitionPage::After(Some(last));
         let answer = node.ask(&RequestBody::Partitions(query.clone())).await?;
@@ -192,6 +195,7 @@ async fn list_partitions(
         // Stop if the next page does not advance. Otherwise this loop would never end.
         view.more_after = next.more_after.filter(|next| last < *next);
     }
+
     PartitionView::sort_worst_first(&mut view.partitions);
     Ok(OperatorResponse::Partitions(view))
 }
@@ -217,6 +221,7 @@ async fn restart_check(
         if wait <= waited || !may_change(&answer) {
             return Ok(answer?);
         }
+
         if style.format == OutputFormat::Table && progress_due <= waited {
             progress_due = waited.saturating_add(PROGRESS_INTERVAL);
             let text = match &answer {
@@ -230,6 +235,7 @@ async fn restart_check(
             )?;
             out.flush()?;
         }
+
         waited = ticks.tick().await.duration_since(started_at);
     }
 }
@@ -375,6 +381,7 @@ mod tests {
             }
             drop(node);
         };
+
         let mut session = endpoint(&folder);
         let (answer, ()) = tokio::join!(session.ask(&RequestBody::Resume), death);
         assert!(
@@ -394,6 +401,7 @@ mod tests {
             before_percent: 210,
             after_percent: 104,
         };
+
         let remedy = Remedy::Refused {
             request,
             refusal: ChangeRefusal::NothingToChange,
@@ -415,6 +423,7 @@ mod tests {
             warnings: Vec::new(),
         };
         let waits = Some(ChangeWait::ObserveOnly);
+
         let summary = ChangeSummary {
             id: None,
             approvals_needed: 0,
@@ -431,6 +440,7 @@ mod tests {
             effect: None,
             review: None,
         };
+
         OperatorResponse::Change(Box::new(view))
     }
 
@@ -445,6 +455,7 @@ mod tests {
             what: BalanceGoal::Leaders,
             bytes_max: None,
         };
+
         let ask = |command| run(Query::Single(RequestBody::Change(command)), endpoint(&node));
         let (status, text) = ask(ChangeCommand::propose(request.clone())).await;
         let expected = "This is only a preview. Nothing was recorded.\nTanist only observes. ";
@@ -475,6 +486,7 @@ mod tests {
                     partitions_led: 1,
                     ..BrokerView::silent(BrokerId(4), Duration::ZERO)
                 }];
+
                 OperatorResponse::Status(Box::new(StatusView {
                     changes: vec![change],
                     brokers,
@@ -484,6 +496,7 @@ mod tests {
             _ => OperatorResponse::Maintenance(BTreeMap::new()),
         })
         .await;
+
         for (broker, expected) in [
             (2, ExitStatus::Held),
             (3, ExitStatus::Yes),
@@ -526,6 +539,7 @@ mod tests {
             _ => OperatorResponse::OutcomeUnknown,
         })
         .await;
+
         let typed = [
             "make orders safer",
             "1",
@@ -537,6 +551,7 @@ mod tests {
             "exit",
             "status",
         ];
+
         let lines = typed.iter().map(|line| Ok((*line).to_owned()));
         let style = OutputStyle {
             format: OutputFormat::Table,
@@ -549,6 +564,7 @@ mod tests {
             .await
             .unwrap();
         let text = String::from_utf8(out).unwrap();
+
         let expected = [
             "  1. tanist change replicas orders 3",
             "> tanist change replicas orders 3",
@@ -562,6 +578,7 @@ mod tests {
             places.iter().all(Option::is_some) && places.is_sorted(),
             "{text}"
         );
+
         assert_eq!(
             (status, text.contains("tanist status")),
             (ExitStatus::Yes, false),
@@ -581,6 +598,7 @@ mod tests {
             };
             run(Query::Single(RequestBody::Maintenance), endpoint)
         };
+
         let (status, text) = ask(vec![endpoint(&folder).address]).await;
         assert_eq!(
             (status, text.as_str()),
@@ -603,6 +621,7 @@ mod tests {
                 next,
             }
         };
+
         let history = node(page).await;
         let (status, text) = run(
             Query::Export {
@@ -625,6 +644,7 @@ mod tests {
             let RequestBody::RestartCheck(check) = request.body else {
                 panic!("{request:?}")
             };
+
             let mut asked = count.lock().unwrap();
             *asked += 1;
             let reasons = if *asked < 3 {
@@ -635,6 +655,7 @@ mod tests {
             let may_restart = reasons.is_empty();
             let broker = check.broker;
             let relieved = BTreeMap::new();
+
             let view = RestartCheckView {
                 impacts: Vec::new(),
                 broker,
@@ -646,6 +667,7 @@ mod tests {
             OperatorResponse::RestartCheck(view)
         })
         .await;
+
         let check = RestartCheck {
             broker: BrokerId(2),
             interruption: Interruption::Forbidden,
@@ -660,6 +682,7 @@ mod tests {
             (ExitStatus::No, true),
             "{text}"
         );
+
         let (status, text) = run(ask(60), endpoint(&node)).await;
         assert!(
             text.ends_with("waiting for up to 1 min more\n\nyes, b2 may be restarted now\n"),
@@ -679,6 +702,7 @@ mod tests {
             reassigning: false,
             problems: problems.to_vec(),
         };
+
         let node = node(move |request| {
             let RequestBody::Partitions(PartitionQuery {
                 page: PartitionPage::After(last),
@@ -687,6 +711,7 @@ mod tests {
             else {
                 panic!("{request:?}")
             };
+
             let id = PartitionId {
                 topic: TopicId([1; 16]),
                 number: 0,
@@ -709,6 +734,7 @@ mod tests {
             })
         })
         .await;
+
         let all = Listing::Partitions {
             topic: None,
             problem: None,
@@ -721,6 +747,7 @@ mod tests {
             .skip(3)
             .map(|line| line.split(' ').next().unwrap())
             .collect();
+
         assert_eq!(
             (status, rows),
             (ExitStatus::Yes, vec!["t-1", "t-0"]),

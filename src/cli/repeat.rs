@@ -30,6 +30,7 @@ pub(super) async fn watch(
     if on_screen {
         out.write_all(OPEN_SCREEN.as_bytes())?;
     }
+
     let ended = tokio::select! {
         biased;
         interrupted = tokio::signal::ctrl_c() => interrupted.map_err(anyhow::Error::from),
@@ -42,6 +43,7 @@ pub(super) async fn watch(
         out.write_all(CLOSE_SCREEN.as_bytes())?;
         out.flush()?;
     }
+
     ended.map(|()| ExitStatus::Yes)
 }
 

@@ -54,10 +54,12 @@ impl RestartCall {
             },
             Start::Resume => RestartCommand::Resume { call, options },
         };
+
         let answer = node.ask(&RequestBody::Restart(start)).await?;
         if !matches!(answer, OperatorResponse::Done { .. }) {
             return style.print(&answer, out);
         }
+
         let resume = self.arguments.resume_command();
         let running = BTreeMap::new();
         let ended = BTreeMap::new();
@@ -68,6 +70,7 @@ impl RestartCall {
             running,
             ended,
         };
+
         let mut progress = ProgressLines {
             format: style.format,
             phases: BTreeMap::new(),
@@ -78,6 +81,7 @@ impl RestartCall {
             ended = runner.run(&mut progress, out) => ended,
             _ = tokio::signal::ctrl_c() => Err(CommandError { status: ExitStatus::No, message: "interrupted".to_owned() }.into()),
         };
+
         let view = match ended {
             Ok(view) => view,
             Err(error) => {
@@ -87,6 +91,7 @@ impl RestartCall {
                 return Err(CommandError { status, message }.into());
             }
         };
+
         let restart = &view.restart;
         let is_done = view.restart.status == RestartStatus::Done;
         if style.format == OutputFormat::Json {
@@ -105,6 +110,7 @@ impl RestartCall {
                 render::escape(restart.by.name())
             )?;
         }
+
         Ok(if is_done {
             ExitStatus::Yes
         } else {
@@ -141,6 +147,7 @@ impl Runner<'_> {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
+
             let view = match answer? {
                 OperatorResponse::Restart(view) => *view,
                 other => return Err(error_of(&other)),
@@ -150,6 +157,7 @@ impl Runner<'_> {
             self.collect_results();
             let restart = &view.restart;
             let is_own = view.restart.call == self.call;
+
             let step = match (self.unreported_result(restart), &view.next) {
                 _ if !is_own => None,
                 (Some(result), _) => Some(result),
@@ -197,6 +205,7 @@ impl Runner<'_> {
         if is_unavailable(&answer) {
             return Ok(false);
         }
+
         match answer? {
             OperatorResponse::Done { .. } => Ok(true),
             OperatorResponse::Refused(RequestRefusal::Restart(RestartRefusal::OutOfDate)) => {
@@ -306,6 +315,7 @@ impl ProgressLines {
                 self.write(&render::restart_phase(*process, *phase), out)?;
             }
         }
+
         // The line about the phase has said this already.
         let next = view
             .next
@@ -380,6 +390,7 @@ mod tests {
             arguments.resume_command(),
             format!("tanist restart resume {expected}")
         );
+
         let commands = [B1, "k101".parse().unwrap()].map(|process| arguments.command_for(process));
         assert_eq!(commands, ["ssh kafka-1", "restart 101"]);
     }
@@ -421,8 +432,10 @@ mod tests {
                     }));
                 }
             }
+
             std::future::ready(answer)
         };
+
         serve_in(folder.path(), node).await;
         let mut node = ApiEndpoint {
             address: ApiAddress::Unix(folder.path().join("s")),
@@ -435,6 +448,7 @@ mod tests {
             style: Style::plain(100),
             terminal_lines: None,
         };
+
         let mut out = Vec::new();
         let run = RestartCall {
             start: Start::Resume,
@@ -448,6 +462,7 @@ mod tests {
                 .unwrap(),
             ExitStatus::No
         );
+
         assert!(!folder.path().join("1").exists());
     }
 }

@@ -56,6 +56,7 @@ pub(super) async fn simulate(
                 span,
                 previous: known,
             };
+
             run_injected_bugs(&scan, page.as_deref(), output, to)
         }
         Simulation::RandomTimeline(world) => print_random_timeline(&world, output, to),
@@ -84,6 +85,7 @@ fn scenario(
         status: ExitStatus::Usage,
         message: format!("{}: {error}", file.display()),
     })?;
+
     let took = clock::now().saturating_duration_since(began);
     match (answers, output) {
         (ScenarioOutput::WithSummary | ScenarioOutput::TimelineOnly, OutputFormat::Table) => {
@@ -106,9 +108,11 @@ fn scenario(
                 .with_context(|| format!("cannot write {}", file.display()))?;
         }
     }
+
     for failure in &played.failures {
         writeln!(std::io::stderr(), "{}: {failure}", file.display())?;
     }
+
     let other = if answers == ScenarioOutput::RewriteFile {
         None
     } else {
@@ -122,6 +126,7 @@ fn scenario(
             file.display()
         )?;
     }
+
     Ok(if played.failures.is_empty() && other.is_none() {
         ExitStatus::Yes
     } else {
@@ -135,6 +140,7 @@ fn first_difference<'a>(text: &str, played: &'a str) -> Option<(usize, &'a str)>
     if !text.lines().any(|line| line == "----") {
         return None;
     }
+
     let end = text.lines().map(Some).chain(std::iter::repeat(None));
     let differs = |((_, now), recorded): &((usize, &str), Option<&str>)| Some(*now) != *recorded;
     let first = (1..)
@@ -167,6 +173,7 @@ fn scenario_json(
         "violation": played.violation.as_ref().map(ToString::to_string),
         "summary": compared.as_ref().map(outage_summary::json),
     });
+
     writeln!(to, "{value}")?;
     Ok(())
 }
@@ -197,13 +204,16 @@ fn run_injected_bugs(
                 writeln!(to, "{value}")?;
             }
         }
+
         missed = missed.saturating_add(u32::from(row.is_none()));
         rows.extend(row);
     }
+
     if let Some(file) = file {
         std::fs::write(file, render_page(&rows))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
+
     Ok(if missed == 0 {
         ExitStatus::Yes
     } else {
@@ -215,6 +225,7 @@ fn detection_text(row: Option<&DetectedBug>) -> String {
     let Some(row) = row else {
         return "NOT FOUND by any check".to_owned();
     };
+
     let alone = if row.uniqueness == Uniqueness::Unique {
         ", and it is the only check that can"
     } else {
@@ -226,6 +237,7 @@ fn detection_text(row: Option<&DetectedBug>) -> String {
             format!("the first random run that shows it has seed {seed} ({invariant})")
         },
     );
+
     format!(
         "check {} finds it in {}{alone}; {random}",
         row.invariant,
@@ -263,6 +275,7 @@ fn read_scenarios(folder: &Path) -> anyhow::Result<Scenarios> {
             }
         }
     }
+
     anyhow::ensure!(
         !found.is_empty(),
         "{} contains no scenarios (*.scn)",
@@ -285,6 +298,7 @@ fn print_random_timeline(
         }
         .into());
     }
+
     let played = replay(&plan.full_scenario())?;
     write!(to, "{}", played.text)?;
     Ok(if played.failures.is_empty() {
@@ -323,6 +337,7 @@ fn run_random(
                 );
             }
         });
+
         let took = took();
         match output {
             OutputFormat::Table => {
@@ -334,6 +349,7 @@ fn run_random(
             }
             OutputFormat::Json => json(seed, &ran, took, to)?,
         }
+
         if let Some(violation) = ran.violation {
             if output == OutputFormat::Table {
                 // Shortening the schedule can take long. Show the failure before it.
@@ -343,6 +359,7 @@ fn run_random(
                 )?;
                 to.flush()?;
             }
+
             let shrunk = shrink(&plan, episodes, violation);
             let text = plan.failing_scenario(&shrunk.episodes, &shrunk.violation);
             let recorded =
@@ -355,6 +372,7 @@ fn run_random(
                 None if output == OutputFormat::Table => write!(to, "\n{recorded}\n")?,
                 None => {}
             }
+
             if output == OutputFormat::Table {
                 let left = shrunk.episodes.len();
                 let runs = shrunk.runs;
@@ -364,9 +382,11 @@ fn run_random(
                     shrunk.violation
                 )?;
             }
+
             return Ok(ExitStatus::No);
         }
     }
+
     Ok(ExitStatus::Yes)
 }
 
@@ -388,6 +408,7 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
         "failovers that cost replicas in a race: {}",
         ran.statistics.unavoidable_losses
     )?;
+
     if let Some(comparison) = &ran.comparison {
         writeln!(
             to,
@@ -396,6 +417,7 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
             comparison.verdict, comparison.refused_with_tanist, comparison.refused_with_kafka_alone
         )?;
     }
+
     let steps = ran.statistics.node_steps;
     writeln!(
         to,
@@ -406,6 +428,7 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
         per_second(steps, took),
         per_second(ran.span.as_secs(), took)
     )?;
+
     writeln!(to, "trace {}", ran.trace)?;
     Ok(())
 }
@@ -446,6 +469,7 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),
     });
+
     writeln!(to, "{value}")?;
     Ok(())
 }
@@ -473,6 +497,7 @@ mod tests {
             first_difference("run 1s\n----\n", played),
             Some((3, " one"))
         );
+
         assert_eq!(
             first_difference("run 1s\n----\n one\n two\n", played),
             Some((4, ""))

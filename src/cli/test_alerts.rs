@@ -22,6 +22,7 @@ pub(super) async fn run_test(
         }
         .into());
     }
+
     OutputStyle::for_stdout(output).print(
         &OperatorResponse::AlertsTested(results),
         &mut std::io::stdout(),

@@ -65,6 +65,7 @@ pub(super) async fn run(
         .bootstrap_servers
         .first()
         .map(|server| server.host.clone());
+
     settings.alerts.cluster = named
         .kafka_ui
         .as_ref()
@@ -86,6 +87,7 @@ pub(super) async fn run(
         () = stopped => return Ok(ExitStatus::Yes),
         _ = terminal_closed.recv() => return Ok(ExitStatus::Yes),
     };
+
     init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
 
     let token = create_token().context("the system has no random numbers")?;
@@ -102,6 +104,7 @@ pub(super) async fn run(
         shell_word(&named.servers),
         login.unwrap_or_default()
     );
+
     let watching = Watching {
         token: StartToken::of(&token),
         arguments,
@@ -151,6 +154,7 @@ pub(super) async fn ask_own_node(
         let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into())
             .await
             .context("cannot listen on a local port")?;
+
         // No person gets this token, so other users of the machine cannot read the cluster through
         // the port.
         let token = StartToken::of(&create_token().context("the system has no random numbers")?);
@@ -163,6 +167,7 @@ pub(super) async fn ask_own_node(
             background: FIRST_READINGS_INTERVAL,
             ..PollIntervals::default()
         };
+
         let mut node = ApiEndpoint {
             address: ApiAddress::Unix(settings.api.socket.clone()),
             tls: None,
@@ -174,12 +179,14 @@ pub(super) async fn ask_own_node(
                 tokio::time::timeout(FIRST_READINGS_TIMEOUT, await_first_readings(&mut node)).await;
             run_query(query, node, style, out).await
         };
+
         tokio::select! {
             biased;
             stopped = run_node(&settings, cluster, http, Some(watching), intervals) => Err(anyhow::Error::new(stopped?)),
             status = asked => status,
         }
     };
+
     tokio::select! {
         status = answered => status,
         () = stopped => anyhow::bail!("stopped before the end"),
@@ -220,6 +227,7 @@ async fn find_cluster(
             tracing::warn!("waiting for Kafka: {error}");
             told = error.message;
         }
+
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
@@ -237,6 +245,7 @@ fn named_cluster(arguments: &WatchClusterArguments) -> Result<NamedCluster, Comm
         }
         return NamedCluster::from_arguments(servers, arguments.command_config.as_deref());
     }
+
     kafka_ui
         .map(NamedCluster::from_kafka_ui)
         .ok_or_else(|| CommandError {
@@ -264,6 +273,7 @@ fn announce(
     };
     let address = format!("http://{host}/sign-in?token={token}");
     let server = format!("unix:{}", settings.api.socket.display());
+
     let text = match output {
         OutputFormat::Table => format!(
             "Tanist watches {} and changes nothing. Open this address:\n\n    {address}\n\n\
@@ -277,6 +287,7 @@ fn announce(
             serde_json::json!({ "address": address, "token": token, "server": server }),
         ),
     };
+
     let mut stdout = std::io::stdout();
     stdout.write_all(text.as_bytes())?;
     if stdout.is_terminal() {
@@ -292,8 +303,10 @@ fn announce(
             file,
             "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0;url={address}\">"
         )?;
+
         open_browser(&redirect.to_string_lossy());
     }
+
     stdout.flush()
 }
 
@@ -317,6 +330,7 @@ mod tests {
             },
         )
         .await;
+
         let (settings, _folder) = NamedCluster::from_arguments(broker.endpoint.to_string(), None)
             .unwrap()
             .settings()

@@ -61,6 +61,7 @@ impl FromStr for ApiAddress {
                 Ok(Self::Unix(path.into()))
             };
         }
+
         let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let is_host_char = |letter: char| {
             letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '_' | '[' | ']' | ':')
@@ -69,6 +70,7 @@ impl FromStr for ApiAddress {
         if host.is_empty() || port == 0 || !host.chars().all(is_host_char) {
             return Err(invalid());
         }
+
         Ok(Self::Tcp(text.to_owned()))
     }
 }

@@ -773,6 +773,7 @@ impl Arguments {
             .zip(tls_key)
             .zip(tls_ca)
             .map(|((cert, key), ca)| TlsFiles { cert, key, ca });
+
         let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
         let target = Target {
             server,
@@ -950,6 +951,7 @@ impl Arguments {
             CommandArguments::Maintenance(command) => Query::Single(command.request_body()),
             CommandArguments::People(command) => command.into_query(),
         };
+
         Ok(Command::Ask { query, target })
     }
 }
@@ -1112,6 +1114,7 @@ mod tests {
                 digest: digest.clone()
             }
         );
+
         let change = ChangeId(IncidentId(31));
         assert_eq!(
             request("approve chg-31"),
@@ -1122,6 +1125,7 @@ mod tests {
             request("reject 0123456789ab --reason not-now"),
             RequestBody::Reject { digest, reason }
         );
+
         let list = RequestBody::AuditList {
             limit: 5,
             incident: Some(IncidentId(17)),
@@ -1131,6 +1135,7 @@ mod tests {
             request("audit list --last 5 --incident inc-17 --since 3"),
             list
         );
+
         let question = "why not b3 partition orders-7".parse().unwrap();
         assert_eq!(
             request("why not broker 3 orders-7"),
@@ -1143,6 +1148,7 @@ mod tests {
             lasts,
             reason: "disks".parse().unwrap(),
         };
+
         assert_eq!(
             request("maintenance begin --broker 2,b3 --for 2h --reason disks"),
             begin
@@ -1152,6 +1158,7 @@ mod tests {
             request("advise"),
             RequestBody::Change(ChangeCommand::Advise)
         );
+
         let failed = ["b3", "rack:a"]
             .map(|target| target.parse().unwrap())
             .into();
@@ -1162,6 +1169,7 @@ mod tests {
                 ..WhatIf::default()
             })
         );
+
         let filter = EventFilter {
             since: Duration::from_secs(7200),
             topic: None,
@@ -1172,6 +1180,7 @@ mod tests {
             request("events --since 2h --partition orders-7 --broker b3"),
             RequestBody::Events(filter)
         );
+
         let past = PastPartition {
             partition: "orders-7".parse().unwrap(),
             at: "03:12".parse().unwrap(),
@@ -1201,6 +1210,7 @@ mod tests {
             asks("change --dry-run drain b4"),
             Query::Single(RequestBody::Change(preview.clone()))
         );
+
         assert_eq!(
             asks("change drain b4 --dry-run=reassignment"),
             Query::Reassignment(preview)
@@ -1250,6 +1260,7 @@ mod tests {
             asks("partitions --topic orders.v1 --at-min-isr"),
             Query::List(fitting)
         );
+
         let all = Listing::Partitions {
             topic: None,
             problem: None,
@@ -1262,6 +1273,7 @@ mod tests {
             broker: BrokerId(3),
             interruption: Interruption::Forbidden,
         };
+
         assert_eq!(
             asks("restart-check 3 --wait 10m"),
             Query::RestartCheck {
@@ -1282,6 +1294,7 @@ mod tests {
             meant("-o json node rejoin --config n").unwrap(),
             Command::Rejoin(_)
         ));
+
         assert_eq!(
             meant("config check n.toml").unwrap(),
             Command::CheckConfig(config.clone())
@@ -1294,6 +1307,7 @@ mod tests {
                 level: AlertLevel::Page
             }
         );
+
         assert_eq!(meant("config print").unwrap(), Command::PrintConfig(None));
         let file = PathBuf::from("c.properties");
         let secrets = PathBuf::from(".");
@@ -1318,6 +1332,7 @@ mod tests {
             config: None,
             tls: None,
         };
+
         assert_eq!(whom("status --server unix:/s"), plain);
         let secured = whom("status --server n:1 --tls-cert c --tls-key k --tls-ca a");
         assert_eq!(
@@ -1372,6 +1387,7 @@ mod tests {
             "status --tls-cert c",
             "status -o xml",
         ];
+
         for line in refused {
             assert!(meant(line).is_err(), "{line}");
         }
@@ -1412,6 +1428,7 @@ mod tests {
             "config orders retention.ms=5m",
             "drain 2",
         ];
+
         let changes =
             changes.map(|words| crate::command_language::change::parse_request(words).unwrap());
         let problems = [
@@ -1421,6 +1438,7 @@ mod tests {
             PartitionProblem::UnderReplicated,
             PartitionProblem::Lagging,
         ];
+
         let without_argument = [
             offer::status,
             offer::risks,
@@ -1431,6 +1449,7 @@ mod tests {
             offer::list_changes,
             offer::balance_leaders,
         ];
+
         let of_change = [
             offer::show_change,
             offer::approve_change,
@@ -1447,6 +1466,7 @@ mod tests {
         all.extend(
             [offer::restart_check, offer::end_maintenance, offer::promote].map(|make| make(broker)),
         );
+
         all.extend([
             offer::why(incident),
             offer::undo(incident),
@@ -1458,6 +1478,7 @@ mod tests {
             offer::group("a; b"),
             offer::partitions(None),
         ]);
+
         all.extend([
             offer::set("act.mode", Some("auto")),
             offer::set("act.mode", None),

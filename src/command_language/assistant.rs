@@ -44,6 +44,7 @@ pub(super) async fn use_tool(
         Ok(request) => request.with_reason(reason),
         Err(mistake) => return mistake,
     };
+
     match session.ask_or_preview(&request).await {
         Ok(answer) => answer_text(&answer, CHAT_OUTPUT_BYTES_MAX),
         Err(error) => format!("{:#}", anyhow::Error::new(error)),

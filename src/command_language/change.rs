@@ -174,6 +174,7 @@ impl ChangeArguments {
             }
             ChangeSubcommand::Resume { change } => return ChangeCommand::Resume { change },
         };
+
         let mut command = if self.dry_run.is_some() {
             ChangeCommand::preview(request)
         } else {
@@ -317,6 +318,7 @@ mod tests {
                 format!("tanist change {line}")
             );
         }
+
         assert!(parse_request("config num.io.threads=16").is_err());
         assert!(parse_request("config --broker 2 orders num.io.threads=16").is_err());
     }

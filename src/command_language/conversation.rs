@@ -67,12 +67,14 @@ impl Conversation {
             }
             return Ok(());
         }
+
         self.sources.clear();
         let number = typed
             .trim_end_matches('.')
             .parse::<usize>()
             .ok()
             .and_then(|number| number.checked_sub(1));
+
         // The buttons of the page send the command itself.
         let chosen = number.or_else(|| self.choices.iter().position(|choice| choice == typed));
         let answer = match chosen.and_then(|place| self.choices.get(place)).cloned() {
@@ -95,10 +97,12 @@ impl Conversation {
                 session.ask(&request).await?
             }
         };
+
         if let OperatorResponse::Interpreted(found) = &answer {
             self.focus = found.focus.clone();
             self.choices = found.choices().to_vec();
         }
+
         match show(session, answer, self.reason.clone(), style, out).await? {
             OperatorResponse::Advice(view) => {
                 self.choices = view
@@ -112,6 +116,7 @@ impl Conversation {
             }
             _ => {}
         }
+
         Ok(())
     }
 
@@ -143,6 +148,7 @@ impl Conversation {
                          cluster."
                     )?;
                 }
+
                 self.said
                     .extend([ChatMessage::Person(typed.to_owned()), text]);
                 self.said
@@ -156,6 +162,7 @@ impl Conversation {
                 "The language model found no answer with {CALLS_MAX} tools."
             )?,
         }
+
         // The same sentence would request the change a second time.
         let suggests =
             |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
@@ -166,6 +173,7 @@ impl Conversation {
             )?;
             return Ok(true);
         }
+
         self.sources.clear();
         writeln!(out, "Without it:\n")?;
         Ok(false)
@@ -193,6 +201,7 @@ impl Conversation {
                 last => return Ok(last),
             };
             messages.push(ChatMessage::Calls(calls.clone()));
+
             for call in calls {
                 let name = escape(&format!(
                     "{}{}",
@@ -200,6 +209,7 @@ impl Conversation {
                     call.arguments.replace("{}", "")
                 ));
                 writeln!(out, "> {name}")?;
+
                 // If the time ends meanwhile, the node may still carry out the call.
                 self.sources.push((
                     name.clone(),
@@ -233,6 +243,7 @@ async fn next_turn(
         let OperatorResponse::Said(turn) = session.ask(&request).await? else {
             return Ok(ModelTurn::Off);
         };
+
         if turn == ModelTurn::Writing(String::new()) && (&mut slow).now_or_never().is_some() {
             let waited = duration(MODEL_IS_SLOW_AFTER);
             writeln!(
@@ -240,11 +251,13 @@ async fn next_turn(
                 "The language model has not answered for {waited}. Tanist goes on waiting."
             )?;
         }
+
         if !turn.text().is_empty() {
             let text = model_turn(&turn);
             out.write_all(text.get(shown_bytes..).unwrap_or_default().as_bytes())?;
             shown_bytes = text.len();
         }
+
         if !matches!(turn, ModelTurn::Writing(_)) {
             out.write_all(if shown_bytes > 0 { b"\n" } else { b"" })?;
             return Ok(turn);
@@ -279,6 +292,7 @@ pub(crate) async fn show(
         },
         _ => None,
     };
+
     // Programs get the same JSON as from the ordinary commands.
     if request.is_none() || style.format == OutputFormat::Table {
         out.write_all(style.render(&answer)?.as_bytes())?;
@@ -286,10 +300,12 @@ pub(crate) async fn show(
     let Some(request) = request else {
         return Ok(answer);
     };
+
     let last = session.ask_or_preview(&request).await?;
     if style.format == OutputFormat::Table {
         writeln!(out)?;
     }
+
     out.write_all(style.render(&last)?.as_bytes())?;
     // Advice has numbers of its own.
     if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
@@ -301,6 +317,7 @@ pub(crate) async fn show(
                 .as_bytes(),
         )?;
     }
+
     Ok(last)
 }
 
@@ -330,6 +347,7 @@ mod tests {
             ("{incident}", "inc-17"),
             ("{new}", "refunds"),
         ];
+
         let names = Names {
             topics: ["orders".to_owned()].into(),
             racks: [Rack("b".to_owned())].into(),
@@ -340,6 +358,7 @@ mod tests {
             focus: &Focus::default(),
             now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0),
         };
+
         for (sentence, run) in known_sentences() {
             let typed = examples
                 .iter()
@@ -358,6 +377,7 @@ mod tests {
                 (Meaning::Unclear(open), None) => open.choices,
                 (found, run) => panic!("{typed}: {found:?} instead of {run:?}"),
             };
+
             for command in commands {
                 read_request(&command).unwrap_or_else(|error| panic!("{command}: {error}"));
             }

@@ -75,6 +75,7 @@ impl WhatIfArguments {
             snapshot,
             cluster,
         } = self;
+
         let question = WhatIf {
             failed: failed.into_iter().collect(),
             fault,

@@ -239,6 +239,7 @@ mod tests {
                 ExitStatus::NoQuorum,
             ),
         ];
+
         for (answer, status) in cases {
             assert_eq!(ExitStatus::of_answer(&answer), status, "{answer:?}");
         }
@@ -256,6 +257,7 @@ mod tests {
             ExitStatus::of_error(&anyhow::anyhow!("something")),
             ExitStatus::Usage
         );
+
         let unreachable = AskError::Unreachable {
             address: "n:1".parse().unwrap(),
             why: "refused".to_owned(),

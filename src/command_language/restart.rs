@@ -84,6 +84,7 @@ impl RestartArguments {
                 self.call,
             ),
         };
+
         Query::Restart(RestartCall { start, arguments })
     }
 }
@@ -129,6 +130,7 @@ impl CallArguments {
             self.accept_interruption
                 .then(|| " --accept-interruption".to_owned()),
         ];
+
         format!(
             "tanist restart resume{}",
             options.into_iter().flatten().collect::<String>()

@@ -142,6 +142,7 @@ impl SimulateArguments {
             };
             return Simulation::Scenario { file, output };
         }
+
         let minutes = self
             .hours
             .map_or(self.minutes, |hours| hours.saturating_mul(60));
@@ -154,6 +155,7 @@ impl SimulateArguments {
                 report: self.report,
             };
         }
+
         let world = RandomWorld {
             seed: self.seed,
             span,
@@ -164,6 +166,7 @@ impl SimulateArguments {
         if self.timeline {
             return Simulation::RandomTimeline(world);
         }
+
         Simulation::Random {
             world,
             seeds: self.seeds,
@@ -213,6 +216,7 @@ mod tests {
             let said = error(&format!("simulate {option} x.scn"));
             assert!(said.contains("cannot be used with"), "{option}: {said}");
         }
+
         Line::try_parse_from([
             "simulate",
             "--random",
@@ -222,6 +226,7 @@ mod tests {
             "single-node-raft",
         ])
         .expect("a random world");
+
         Line::try_parse_from(["simulate", "x.scn"]).expect("a scenario");
         Line::try_parse_from(["simulate", "x.scn", "--no-summary"]).expect("its timeline alone");
         assert!(error("simulate x.scn --rewrite --no-summary").contains("cannot be used with"));

@@ -14,10 +14,12 @@ pub fn stdout_style() -> Style {
     if !std::io::stdout().is_terminal() {
         return Style::plain(DEFAULT_WIDTH_COLUMNS);
     }
+
     let width = comfy_table::Table::new()
         .width()
         .filter(|width| *width > 0)
         .unwrap_or(DEFAULT_WIDTH_COLUMNS);
+
     // See no-color.org: an empty value does not count.
     let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     Style {

@@ -63,6 +63,7 @@ impl FromStr for HostPort {
             let port = port.parse().ok().filter(|port| *port != 0)?;
             is_valid.then(|| Self::new(bracketed.unwrap_or(host), port))
         };
+
         parse().ok_or_else(|| format!("{text:?} is not a host with a port"))
     }
 }
@@ -104,6 +105,7 @@ impl ListItem for HostPort {
                 list.push(address);
             }
         }
+
         if list.is_empty() {
             Err(format!("{text:?} is not a host with a port"))
         } else {

@@ -109,6 +109,7 @@ pub fn import(
             problems: vec![problem.to_owned()],
         });
     }
+
     let used = BTreeSet::new();
     let files = Vec::new();
     let to_do = Vec::new();
@@ -134,11 +135,13 @@ pub fn import(
                 .map(|(name, reason)| format!("{name}: {reason}")),
         );
     }
+
     if !import.problems.is_empty() {
         return Err(ImportError {
             problems: import.problems,
         });
     }
+
     import.explain_files();
     let Import {
         values,
@@ -148,6 +151,7 @@ pub fn import(
         ..
     } = import;
     let is_ignored = |key: &String| !used.contains(key) && !key.starts_with("config.providers");
+
     Ok(Imported {
         settings,
         files,
@@ -173,6 +177,7 @@ fn read_values(
             }
         }
     }
+
     if problems.is_empty() {
         Ok(values)
     } else {
@@ -250,6 +255,7 @@ impl Import<'_> {
             );
             return "# kafka.bootstrap.servers = \"kafka-1:9092\"\n".to_owned();
         };
+
         let addresses = HostPort::list_from_file(addresses.into());
         let addresses =
             addresses.map_err(|error| format!("bootstrap.servers: {error}: write it as HOST:PORT"));
@@ -276,6 +282,7 @@ impl Import<'_> {
                 return ListenerSecurity::default();
             }
         };
+
         let mut security = ListenerSecurity {
             protocol,
             ..ListenerSecurity::default()
@@ -287,6 +294,7 @@ impl Import<'_> {
             let login = self.add_login(&mut security);
             self.accept(login);
         }
+
         if name.is_none()
             && self
                 .values
@@ -299,6 +307,7 @@ impl Import<'_> {
                     .into(),
             );
         }
+
         security
     }
 
@@ -315,6 +324,7 @@ impl Import<'_> {
                 ));
             }
         }
+
         let authorities = self.authorities();
         security.tls_ca = self.accept(authorities).flatten();
         let own_certificate = self.own_certificate();
@@ -336,6 +346,7 @@ impl Import<'_> {
                     .into(),
             );
         }
+
         if self
             .value("enable.ssl.certificate.verification")
             .is_some_and(|value| value == "false")
@@ -360,6 +371,7 @@ impl Import<'_> {
         let Some((origin, blocks)) = self.blocks(&keys, Wanted::TrustedCertificates)? else {
             return Ok(None);
         };
+
         let (certificates, owners) = key_files::certificates(&origin, &blocks)?;
         Ok(Some(self.add_file(
             "-ca.crt",
@@ -382,6 +394,7 @@ impl Import<'_> {
             "ssl.key.pem",
             "ssl.keystore.location",
         ];
+
         let certificate = self.blocks(&certificate_keys, Wanted::KeyWithCertificates)?;
         let key = self.blocks(&key_keys, Wanted::KeyWithCertificates)?;
         let ((certificate_origin, certificate), (key_origin, key)) = match (certificate, key) {
@@ -399,6 +412,7 @@ impl Import<'_> {
                 ));
             }
         };
+
         let (certificates, owners) = key_files::certificates(&certificate_origin, &certificate)?;
         let key = key_files::private_key(&key_origin, &key)?;
         let certificate_file =
@@ -422,6 +436,7 @@ impl Import<'_> {
         let Some(store) = key.strip_suffix(".location") else {
             return Ok(Some((key.to_owned(), key_files::parse_pem(&value))));
         };
+
         let content = (self.sources.file)(Path::new(&value)).map_err(|error| {
             format!("cannot read {value} ({error}): correct {key} or the file's permissions")
         })?;
@@ -431,6 +446,7 @@ impl Import<'_> {
             property: store_property,
         };
         let property = "ssl.key.password";
+
         let key_password = Password {
             property: property.to_owned(),
             value: self
@@ -457,6 +473,7 @@ impl Import<'_> {
                 ));
             }
         }
+
         let module = self
             .value("sasl.jaas.config")
             .as_deref()
@@ -473,10 +490,12 @@ impl Import<'_> {
                     .to_owned(),
             );
         }
+
         security.sasl_mechanism = Some(mechanism);
         if mechanism == SaslMechanism::OauthBearer {
             return self.add_oauth(&module, security);
         }
+
         let user = self.login_option(&module, "username", &["sasl.username"]);
         let password = self.login_option(&module, "password", &["sasl.password"]);
         let (Some(user), Some(password)) = (user, password) else {
@@ -487,6 +506,7 @@ impl Import<'_> {
                     .to_owned(),
             );
         };
+
         if mechanism == SaslMechanism::Plain && !security.protocol.uses_tls() {
             self.to_do.push(
                 "Use SASL_SSL if the brokers offer it. With SASL_PLAINTEXT and PLAIN, anybody in \
@@ -494,6 +514,7 @@ impl Import<'_> {
                     .into(),
             );
         }
+
         self.add_user(security, user, password);
         Ok(())
     }
@@ -515,6 +536,7 @@ impl Import<'_> {
             Some((name.strip_prefix("extension_")?.to_owned(), value.clone()))
         });
         security.oauth_extensions = extensions.collect();
+
         // librdkafka's form: a=1,b=2
         for pair in self
             .value("sasl.oauthbearer.extensions")
@@ -528,6 +550,7 @@ impl Import<'_> {
                 .oauth_extensions
                 .insert(name.trim().to_owned(), value.trim().to_owned());
         }
+
         if module
             .keys()
             .any(|name| name.starts_with("ssl.truststore."))
@@ -538,6 +561,7 @@ impl Import<'_> {
                     .into(),
             );
         }
+
         if !url.starts_with("file:") {
             let id_keys = [
                 "sasl.oauthbearer.client.credentials.client.id",
@@ -549,6 +573,7 @@ impl Import<'_> {
             ];
             let id = self.login_option(module, "clientId", &id_keys);
             let secret = self.login_option(module, "clientSecret", &secret_keys);
+
             let (Some(id), Some(secret)) = (id, secret) else {
                 return Err(
                     "the client ID or its secret is missing: add clientId and clientSecret to \
@@ -556,8 +581,10 @@ impl Import<'_> {
                         .to_owned(),
                 );
             };
+
             self.add_user(security, id, secret);
         }
+
         security.oauth_token_url = Some(url);
         Ok(())
     }

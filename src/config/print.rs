@@ -69,6 +69,7 @@ pub fn print(settings: &Settings) -> String {
     for name in FIRST {
         text.push_str(&take(&|other| other == name));
     }
+
     text.push_str(AFTER_FIRST);
     for (title, beginnings) in PARTS {
         text.push_str(&format!("\n\n# ---- {title} ----\n"));
@@ -76,6 +77,7 @@ pub fn print(settings: &Settings) -> String {
             text.push_str(&take(&|name| name.starts_with(beginning)));
         }
     }
+
     text
 }
 
@@ -91,6 +93,7 @@ fn entry_text(entry: &Setting<'_>) -> String {
     } else {
         String::new()
     };
+
     let line = match &entry.value {
         Json::Null => format!("# {} = {}", entry.name, toml_text(&entry.example)),
         Json::Array(peers) if entry.name == "peers" => {
@@ -109,6 +112,7 @@ fn entry_text(entry: &Setting<'_>) -> String {
         }
         value => format!("{} = {}", entry.name, toml_text(value)),
     };
+
     format!("\n{help}{default}{line}\n")
 }
 
@@ -126,6 +130,7 @@ pub fn values(settings: &Settings) -> BTreeMap<String, String> {
         .entries()
         .into_iter()
         .filter(|entry| !entry.value.is_null());
+
     entries
         .map(|entry| (entry.name, toml_text(&entry.value)))
         .collect()

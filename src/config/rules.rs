@@ -23,12 +23,14 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         http,
         ..
     } = settings;
+
     let ids: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
     let is_single = settings.is_single_node();
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
     let llm_url_problem = llm.url.as_deref().and_then(url_problem);
+
     // The page may have no certificate, because an SSH tunnel can lead to it.
     let public_url_problem = api
         .public_url
@@ -37,6 +39,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         .filter(|problem| *problem != PLAIN_HTTP);
     let issuer_problem = api.oidc_issuer.as_deref().and_then(url_problem);
     let pagerduty_url_problem = url_problem(&alerts.pagerduty_url);
+
     // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header
     // "Authorization" is.
     let needs_https = alerts.alertmanager_authorization_file.is_some();
@@ -46,6 +49,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         .filter_map(|url| url_problem(url));
     let alertmanager_problem =
         alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
+
     let rules = [
         (
             !is_single && !is_trio,
@@ -133,6 +137,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             alertmanager_problem.unwrap_or_default(),
         ),
     ];
+
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
     broken
         .map(|(_, name, reason)| (name.to_owned(), reason))
@@ -151,6 +156,7 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
         sasl_password_file,
         ..
     } = security;
+
     let has_tls_files = count_files([tls_ca, tls_cert, tls_key]) != 0;
     let has_user = sasl_mechanism.is_some() || sasl_user.is_some() || sasl_password_file.is_some();
     let uses_oauth = *sasl_mechanism == Some(SaslMechanism::OauthBearer);
@@ -210,6 +216,7 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
             token_url_problem.unwrap_or_default(),
         ),
     ];
+
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
     broken
         .map(|(_, key, reason)| (format!("{BROKERS_SECURITY}.{key}"), reason))

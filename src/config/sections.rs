@@ -141,6 +141,7 @@ impl Settings {
             .peers
             .iter()
             .filter(move |peer| is_open && Some(&peer.address.host) != own);
+
         others.map(|peer| {
             (
                 peer.id,
@@ -180,6 +181,7 @@ impl Settings {
         if let Some(address) = self.node.listen {
             return address;
         }
+
         let own = self
             .peers
             .iter()
@@ -188,6 +190,7 @@ impl Settings {
         let Some(Peer { address, .. }) = own else {
             return SocketAddr::from(([127, 0, 0, 1], 7401));
         };
+
         let ip = match address.host.parse::<IpAddr>() {
             Ok(ip) if address.is_loopback() => ip,
             Err(_) if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),

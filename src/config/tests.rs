@@ -70,6 +70,7 @@ fn printed_file_has_every_setting() {
         .into_iter()
         .map(|entry| entry.name)
         .collect();
+
     let missing: Vec<&String> = missing.iter().filter(|name| !has(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
@@ -89,6 +90,7 @@ fn sections_also_work() {
                 address = \"127.0.0.1:7421\"\n\
                 [kafka]\n\
                 bootstrap.servers = \"localhost:9092,[::1]:9093\"\n";
+
     assert_eq!(
         parse("t.toml", text, NO_VARIABLES).unwrap(),
         parse("t.toml", SMALL, NO_VARIABLES).unwrap()
@@ -157,6 +159,7 @@ roles = { alice = "aprover" }
 [detct]
 ping_interval = "1s"
 "#;
+
     refused(
         &text,
         &[],
@@ -192,6 +195,7 @@ webhook.url_file = "a"
 [llm]
 url = "http://models.example/v1"
 "#;
+
     refused(
         &text,
         &[],
@@ -273,6 +277,7 @@ fn variables_override_the_file() {
         ("TANIST_PORT", "tcp://10.0.0.1:7401"),
         ("TANIST_LOG", "info"),
     ]);
+
     let settings = parse("small.toml", SMALL, variables).unwrap();
     assert_eq!(settings.policy.mode, Mode::Auto);
     assert_eq!(
@@ -283,6 +288,7 @@ fn variables_override_the_file() {
         settings.node.cluster,
         Some(ClusterId("4L6g3nShT-eMCtK--X86sw".to_owned()))
     );
+
     assert_eq!(
         settings.kafka.bootstrap_servers,
         [HostPort::new("kafka-1", 9092)]
@@ -318,6 +324,7 @@ fn errors_contain_no_secrets() {
               environment TANIST__LLM__KEY: llm.key: unknown setting; the most similar one is llm.key_file
         "#]],
     );
+
     let text = format!("{SMALL}[llm]\nurl = \"https://bot:hunter2@llm\"\nmodel = \"m\"\n");
     refused(
         &text,
@@ -327,6 +334,7 @@ fn errors_contain_no_secrets() {
               t.toml:10: llm.url: must not contain a user or a password
         "#]],
     );
+
     let text = format!(
         "{SMALL}[alerts]\nslack.webhook_file = \"https://hooks.slack.com/services/hunter2\"\n"
     );
@@ -352,6 +360,7 @@ fn unreadable_file_in_the_settings_is_reported() {
          tls.key = {key:?}\n\
          tls.ca = \"/\"\n"
     );
+
     std::fs::write(&file, text).unwrap();
     let error = check(&file, NO_VARIABLES)
         .unwrap_err()
@@ -363,6 +372,7 @@ fn unreadable_file_in_the_settings_is_reported() {
           t.toml:12: kafka.brokers_security.tls.key: this user cannot read the file (No such file or directory (os error 2)): correct the path or the permissions
     "#]]
     .assert_eq(&(error + "\n"));
+
     load(&file, NO_VARIABLES).unwrap();
 }
 

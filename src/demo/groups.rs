@@ -39,9 +39,11 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
                 });
                 reports.send_replace(Some(Arc::new(report)));
             }
+
             tokio::time::sleep(INTERVAL).await;
         }
     });
+
     reported
 }
 
@@ -67,6 +69,7 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
             );
         }
     }
+
     let Some(coordinator) = topology
         .brokers
         .keys()
@@ -75,6 +78,7 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
     else {
         return reading;
     };
+
     for (group, percentages) in GROUPS {
         let mut members = Vec::new();
         let mut commits = BTreeMap::new();
@@ -89,6 +93,7 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
                 offset: Offset(log.end.0 * percent / 100),
                 has_epoch: true,
             };
+
             commits.extend(
                 own.iter()
                     .filter_map(|id| Some((*id, commit(reading.logs.get(id)?)))),
@@ -103,6 +108,7 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
                 own,
             ));
         }
+
         let found = DescribedGroup {
             coordinator,
             state: GroupState::Stable,
@@ -112,5 +118,6 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
         };
         reading.groups.insert(group.to_owned(), found);
     }
+
     reading
 }

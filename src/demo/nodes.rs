@@ -107,6 +107,7 @@ impl SimulatedNodes {
             node: NodeId(1),
             cluster: cluster(),
         };
+
         let options = AuditOptions {
             dir: folder.0.join("audit"),
             identity,
@@ -116,6 +117,7 @@ impl SimulatedNodes {
             .mode(0o700)
             .create(&folder.0)
             .with_context(|| format!("cannot create {}", folder.0.display()))?;
+
         let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
         let heads = watch::Sender::default();
         let mut nodes = BTreeMap::new();
@@ -126,6 +128,7 @@ impl SimulatedNodes {
                 .context("cannot listen on 127.0.0.1")?;
             pages.insert(id, (http.address()?, http));
         }
+
         let addresses: BTreeMap<NodeId, SocketAddr> = pages
             .iter()
             .map(|(id, (address, _))| (*id, *address))
@@ -138,9 +141,11 @@ impl SimulatedNodes {
             addresses,
             model,
         };
+
         for (id, (_, http)) in pages {
             nodes.insert(id, SimulatedNode::start(id, demo, &shared, http).await?);
         }
+
         let SharedByNodes {
             audit,
             heads,
@@ -197,6 +202,7 @@ impl SimulatedNodes {
                     .extend(demo.request(*id, request).map(|ticket| (ticket, reply)));
             }
         }
+
         for (ticket, reply) in std::mem::take(&mut self.unanswered) {
             match demo.take_answer(ticket) {
                 // The person may have gone.
@@ -205,6 +211,7 @@ impl SimulatedNodes {
                 None => self.unanswered.push((ticket, reply)),
             }
         }
+
         self.exchange_reviews(demo);
         self.store_records(demo).await
     }
@@ -288,6 +295,7 @@ impl SimulatedNode {
             folder.join(format!("{id}-events")),
             settings.events.size_max.0,
         );
+
         let recording = tokio::spawn(record_events(
             monitor.clone(),
             events.clone(),
@@ -298,9 +306,11 @@ impl SimulatedNode {
             clock_of_node.clone(),
             settings.policy.limits.log_end_age_max,
         ));
+
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let peers = NODES.into_iter().filter(|other| *other != id).collect();
         let mut kafka = KafkaAccess::from_settings(settings);
+
         // The simulated brokers have no addresses.
         kafka.brokers.clear();
         let handler = Arc::new(RequestHandler {
@@ -326,6 +336,7 @@ impl SimulatedNode {
             reviewer: model.clone(),
             chat_model: model.clone(),
         });
+
         let monitoring =
             MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
         // The servers run until the process ends.
@@ -342,6 +353,7 @@ impl SimulatedNode {
             monitoring,
             std::future::pending(),
         );
+
         Ok(Self {
             clock,
             changed_settings,

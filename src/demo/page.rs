@@ -258,6 +258,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             more.to_owned(),
         );
     };
+
     if let Some(broker) = view.awaited_broker {
         let more = "Your fault follows in a few seconds, when its replicas are in sync.";
         return (
@@ -266,6 +267,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             more.to_owned(),
         );
     }
+
     let broker = race.broker;
     let [with, alone] = race.pauses;
     let [cluster, _] = &view.clusters;
@@ -275,6 +277,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         .filter(|one| one.fault.is_some())
         .map(|one| one.id)
         .collect();
+
     if broken.len() > 1 && cluster.refusing > 0 {
         let more = "Kafka needs two replicas in sync for each write, so a failover cannot always help: \
                     repair a broker.";
@@ -284,6 +287,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             more.to_owned(),
         );
     }
+
     let happened = happened(race);
     if race.is_repaired {
         let leads = cluster
@@ -295,6 +299,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         } else {
             "gets its partitions when it has been healthy for 20 s"
         };
+
         return match (with, alone) {
             (WritePause::Over(with), WritePause::Over(alone)) => (
                 Sign::Good,
@@ -312,6 +317,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
             ),
         };
     }
+
     let kafka = match alone {
         WritePause::None => String::new(),
         WritePause::Ongoing(_) => format!("Kafka alone still waits for {broker}."),
@@ -406,6 +412,7 @@ fn cluster(
             }),
         )
     };
+
     let note = match (pause, race) {
         (WritePause::Ongoing(_), Some(race)) => format!("still waiting for {}", race.broker),
         (WritePause::Over(_), _) => "writes are back".to_owned(),
@@ -489,6 +496,7 @@ fn new_leaders_text(cluster: &DemoCluster) -> String {
         .filter(took_over)
         .map(|broker| broker.id.to_string())
         .collect();
+
     if names.is_empty() {
         String::new()
     } else {
@@ -569,6 +577,7 @@ fn results(view: &DemoView) -> Markup {
             .get(name)
             .or_else(|| Some(&running(name)?.pauses))
     };
+
     let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place))
     {
         None => html! { span.soft { "try it" } },
@@ -581,6 +590,7 @@ fn results(view: &DemoView) -> Markup {
         }
         Some(WritePause::UntilRepaired(_)) => html! { "until the repair" },
     };
+
     html! {
         section.part id="results" {
             (parts::heading("How long writes stop",

@@ -77,6 +77,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         isolate_after: None,
         pause_file: PauseFile::Absent,
     };
+
     let controller = Controller::new(options, State::default());
     let roles = watch::channel(NodeRole::Leaderless(Term(0))).0;
     let ports = Ports {
@@ -86,6 +87,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         ledger: Events(events),
         reviewer: Arc::new(Broken),
     };
+
     let inputs = Inputs {
         requests: mpsc::channel(1).1,
         pause_file: mpsc::channel(1).1,
@@ -98,6 +100,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         at: Timestamp(1),
         wall_ms: 0,
     };
+
     let mut driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
     effect.into_iter().for_each(|effect| driver.execute(effect));
     driver
@@ -134,6 +137,7 @@ async fn large_record_is_decoded_on_another_thread() {
         incident: None,
         body: Body::PolicyChanged { settings },
     };
+
     let bytes = to_canonical_bytes(&record).unwrap();
     let started_at = cpu_time();
     from_canonical_bytes::<Record>(&bytes).unwrap();
@@ -145,6 +149,7 @@ async fn large_record_is_decoded_on_another_thread() {
             entry,
         })
         .collect();
+
     // The node stops at this event, which has to wait for the record.
     events.push(LedgerEvent::Faulted("done".to_owned()));
     events.reverse();

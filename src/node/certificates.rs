@@ -44,6 +44,7 @@ pub(crate) fn issue(hosts: &[String], folder: &Path) -> anyhow::Result<Vec<PathB
         write(&certificate, &params.signed_by(&key, &authority)?.pem())?;
         files.extend([certificate, private]);
     }
+
     Ok(files)
 }
 
@@ -69,6 +70,7 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
             )
         });
     }
+
     let mut params = CertificateParams::default();
     params
         .distinguished_name

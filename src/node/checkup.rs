@@ -42,6 +42,7 @@ pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) 
         };
         Some(check(kafka, &connection, cluster, known, rights).await)
     };
+
     tokio::time::timeout(NODE_CHECK_TIMEOUT, checkup)
         .await
         .ok()?
@@ -63,6 +64,7 @@ pub(crate) async fn check(
         .as_ref()
         .map(|answer| answer.body.topics.len())
         .unwrap_or_default();
+
     let metadata = match &topology {
         Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
         Err(error) => TopicAccess::all(&access_of(error)),
@@ -76,6 +78,7 @@ pub(crate) async fn check(
         }
         not_allowed => not_allowed.clone(),
     };
+
     let access = [
         (Ability::ReadMetadata, access(&topology)),
         (Ability::ReadTopicSettings, metadata.settings),
@@ -99,6 +102,7 @@ pub(crate) async fn check(
         (Ability::CreateTopics, changes(Ability::CreateTopics)),
         (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
     ];
+
     let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
     let session_timeout = session_ms
         .and_then(|ms| ms.parse().ok())
@@ -113,6 +117,7 @@ pub(crate) async fn check(
                 cluster.nodes.len(),
             )
         });
+
     let replicas_max = topics()
         .flat_map(|topic| &topic.partitions)
         .map(|partition| partition.replicas.len())
@@ -153,6 +158,7 @@ async fn broker_setting(
         .settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT)
         .await
         .ok()?;
+
     answer
         .body
         .found
@@ -231,6 +237,7 @@ pub(crate) async fn try_connect(
             Err(error) => most_telling = Some(more_telling(most_telling, error)),
         }
     }
+
     Err(ConnectError::Unreachable(match most_telling {
         // These errors say themselves what to do.
         Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => {
@@ -265,10 +272,12 @@ async fn connect_as_advertised(
     else {
         return Ok((first, cluster));
     };
+
     let error = match Connection::open(one, &kafka.connect).await {
         Ok(connection) => return Ok((connection, cluster)),
         Err(error) => error,
     };
+
     // That broker may only have died a moment ago.
     let mut opened: FuturesUnordered<_> = others
         .iter()
@@ -279,6 +288,7 @@ async fn connect_as_advertised(
             return Ok((connection, cluster));
         }
     }
+
     let why = match error {
         WireError::LoginFailed { .. } => return Err(ConnectError::Unreachable(error.to_string())),
         WireError::Unreachable { why, .. } => why.to_string(),
@@ -289,6 +299,7 @@ async fn connect_as_advertised(
     } else {
         format!(" and {} more", others.len())
     };
+
     let message = format!(
         "{} answers, but tells clients to use {}{more}, which Tanist cannot reach ({why}): \
          correct advertised.listeners in the settings of the brokers, or use the port of another \
@@ -344,6 +355,7 @@ async fn check_topics(
         let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
         return TopicAccess::all(&Access::Unanswered(empty));
     };
+
     let answer = connection
         .settings(
             &[Configured::Topic(topic.name.clone())],
@@ -355,6 +367,7 @@ async fn check_topics(
         Ok(answer) if answer.body.found.is_empty() => Access::MissingRight,
         answer => access(answer),
     };
+
     let own = cluster
         .nodes
         .iter()
@@ -366,6 +379,7 @@ async fn check_topics(
             .find(|partition| own.is_some_and(|own| partition.replicas.contains(&own)))?;
         Some(TopicPartition::new(topic.name.clone(), hosted.index))
     });
+
     let log_ends = match hosted {
         Some(partition) => access(
             &connection
@@ -378,6 +392,7 @@ async fn check_topics(
         .allowed_on_topic(&topic.name, DOCTOR_TIMEOUT)
         .await
         .map(|answer| answer.body);
+
     let [add_partitions, change_settings] = [Operation::Alter, Operation::AlterConfigs]
         .map(|operation| right_access(allowed.as_ref(), operation));
     let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
@@ -438,6 +453,7 @@ async fn check_isr_removal(kafka: KafkaAccess) -> Access {
             Err(error) => access_of(&error),
         };
     }
+
     access
 }
 
@@ -489,6 +505,7 @@ mod tests {
             };
             isr_removal_access(&errors.iter().map(outcome).collect::<Vec<_>>())
         };
+
         let unknown = ResponseError::UnknownTopicOrPartition;
         assert_eq!(access(&[unknown, unknown]), Access::Allowed);
         assert!(matches!(access(&[unknown]), Access::Refused(_)));

@@ -36,6 +36,7 @@ pub(crate) fn read_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> 
         )
     })?;
     let stored = ClusterId(text.trim().to_owned());
+
     match &settings.node.cluster {
         Some(configured) if *configured != stored => anyhow::bail!(
             "{} belongs to Kafka cluster {stored}, but node.cluster is {configured}: correct \

@@ -79,6 +79,7 @@ impl OpenIdConnect {
             .get(discover)
             .await
             .map_err(anyhow::Error::msg)?;
+
         let secret = self.secret_file.as_ref().map(|file| {
             let text = std::fs::read_to_string(file)
                 .with_context(|| format!("cannot read {}", file.display()))?;
@@ -89,6 +90,7 @@ impl OpenIdConnect {
             ClientId::new(self.client_id.clone()),
             secret.transpose()?,
         );
+
         Ok(client.set_redirect_uri(
             RedirectUrl::new(back_to).context("this page has no usable address")?,
         ))
@@ -120,6 +122,7 @@ impl OpenIdConnect {
             .add_scopes(["profile", "email"].map(|scope| Scope::new(scope.to_owned())))
             .set_pkce_challenge(challenge)
             .url();
+
         let secrets = SignInSecrets {
             state: state.into_secret(),
             nonce: nonce.secret().clone(),
@@ -147,6 +150,7 @@ impl OpenIdConnect {
             .await?;
         let token = tokens.id_token().context("the answer has no ID token")?;
         let claims = token.claims(&client.id_token_verifier(), &Nonce::new(secrets.nonce))?;
+
         let name = match self.name {
             PersonClaim::PreferredUsername => {
                 claims.preferred_username().map(|name| name.to_string())
@@ -156,6 +160,7 @@ impl OpenIdConnect {
             PersonClaim::Email => claims.email().map(|email| email.to_string()),
             PersonClaim::Sub => Some(claims.subject().to_string()),
         };
+
         let missing = || {
             anyhow!(
                 "the account has no usable {}: see api.oidc.name in the settings",

@@ -127,6 +127,7 @@ pub(super) async fn watch_logins(
             rechecked_at = Some(clock::timestamp());
             current = kafka.login_problems();
         }
+
         current.lacks_rights = permissions.borrow().lacks_rights;
         current.wrong_address.clone_from(&wrong_address.borrow());
         current.failures.truncate(REPORTED_PROBLEMS_MAX);
@@ -159,6 +160,7 @@ fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
             HostNameCheck::Off
         },
     });
+
     let sasl = settings
         .sasl_mechanism
         .filter(|_| settings.protocol.uses_sasl());
@@ -212,6 +214,7 @@ pub(crate) fn principal(settings: &ListenerSecurity) -> String {
         parts.reverse();
         Some(parts.join(","))
     };
+
     let user = match &settings.sasl_user {
         Some(user) if settings.protocol.uses_sasl() => Some(user.clone()),
         // Only the token says who it belongs to.
@@ -240,11 +243,13 @@ pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, S
                     .cluster_id,
             )
         };
+
         match query.await {
             Ok(Some(id)) => return Ok(ClusterId(id)),
             Ok(None) => {}
             Err(error) => last_error = Some(error),
         }
     }
+
     Err(last_error.map_or_else(|| "they report none".to_owned(), |error| error.to_string()))
 }

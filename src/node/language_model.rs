@@ -23,6 +23,7 @@ pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
     let (Some(base_url), Some(model)) = (settings.url.clone(), settings.model.clone()) else {
         return Ok(None);
     };
+
     let read = |file: &std::path::PathBuf| {
         std::fs::read_to_string(file)
             .with_context(|| format!("cannot read {}, the llm.key_file", file.display()))
@@ -33,6 +34,7 @@ pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
         .map(read)
         .transpose()?
         .map(Into::into);
+
     let options = ModelOptions {
         base_url,
         model,
@@ -63,5 +65,6 @@ pub(super) async fn check_model(
         problem.send_replace(Some(format!("{} {until}", no_review(why))));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
+
     problem.send_replace(None);
 }

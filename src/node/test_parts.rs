@@ -92,6 +92,7 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
             .path()
             .join(format!("{}.{kind}", certificate_name(node)))
     };
+
     let tls = TlsFiles {
         ca: FOLDER.path().join(AUTHORITY),
         certificate: file("crt"),
@@ -103,6 +104,7 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
         store_id,
         config_fingerprint: [0; 32],
     };
+
     let listen = ([127, 0, 0, 1], 0).into();
     let options = LinkOptions {
         identity,
@@ -135,6 +137,7 @@ pub(super) fn start_ledger(
         &RecoveredState::bootstrap(Members::voters(members())),
     )
     .unwrap();
+
     let peer = PeerOptions::new(NodeId(node), node);
     let options = LedgerOptions {
         peer,

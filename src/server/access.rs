@@ -157,16 +157,19 @@ impl Access {
         if let Some(visitor) = session_cookie(headers).and_then(|cookie| self.signed_in(&cookie)) {
             return Ok(visitor);
         }
+
         let with_certificate = client
             .person
             .clone()
             .and_then(|person| self.visitor_named(person));
+
         // A web site could let its own name point to this machine, and then read the page in its
         // visitors' browsers.
         let host = headers
             .get(HOST)
             .and_then(|host| host.to_str().ok())
             .unwrap_or_default();
+
         // Behind a proxy on this machine, visitors from everywhere look local.
         let is_forwarded =
             headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
@@ -238,6 +241,7 @@ impl Access {
                 .filter(|(_, session)| session.person == *person)
                 .map(|(at, _)| at)
         };
+
         let count = own().count();
         let oldest = own().next();
         if let Some(oldest) = oldest
@@ -245,6 +249,7 @@ impl Access {
         {
             sessions.remove(oldest);
         }
+
         sessions.push(Session {
             digest: digest(&cookie),
             person: person.clone(),
@@ -336,6 +341,7 @@ mod tests {
             sessions: Sessions::default(),
             start_token: None,
         };
+
         let remote = client("192.0.2.1:5000", true);
         let bearer = headers(&[(AUTHORIZATION, &format!("Bearer {token}"))]);
         let operator = Visitor {
@@ -351,6 +357,7 @@ mod tests {
             access.visitor(&remote, &session_as_token),
             Err(Denied::WrongToken)
         );
+
         assert_eq!(
             access.visitor(&client("192.0.2.1:5000", false), &bearer),
             Err(Denied::PlainText)
@@ -364,6 +371,7 @@ mod tests {
             access.visitor(&here, &headers(&[(HOST, "localhost:7403")])),
             Ok(local)
         );
+
         assert_eq!(
             access.visitor(&here, &headers(&[(HOST, "evil.example")])),
             Err(Denied::Anonymous)
@@ -375,6 +383,7 @@ mod tests {
             Err(Denied::Anonymous),
             "the session ends with the token"
         );
+
         access.local.role = UserRole::Excluded;
         assert_eq!(
             access.visitor(&here, &headers(&[(HOST, "localhost:7403")])),
@@ -394,6 +403,7 @@ mod tests {
         ] {
             assert!(is_this_machine(host), "{host}");
         }
+
         for host in [
             "",
             "evil.example",

@@ -59,6 +59,7 @@ async fn receive(
     if let Some(refused) = refuse_unless_json(&headers) {
         return refused;
     }
+
     let response = match read_request(&json, visitor) {
         Err(error) => {
             return problem(
@@ -79,6 +80,7 @@ async fn receive(
             }
         },
     };
+
     match serde_json::to_string(&response) {
         Ok(json) => ([(CONTENT_TYPE, "application/json")], json).into_response(),
         Err(error) => problem(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), None),
@@ -117,6 +119,7 @@ mod tests {
                 visitor,
             )
         };
+
         assert!(matches!(read(1, r#""status""#), Ok(Ok(_))));
         for nonsense in [
             "",
@@ -126,6 +129,7 @@ mod tests {
         ] {
             assert!(read(1, nonsense).is_err(), "{nonsense}");
         }
+
         assert_eq!(
             read(2, r#""unknown""#).unwrap(),
             Err(RequestRefusal::UnsupportedVersion {

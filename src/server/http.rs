@@ -149,6 +149,7 @@ impl HttpServer {
                     return (StatusCode::UNAUTHORIZED, format!("{}\n", denied.text()))
                         .into_response();
                 }
+
                 let accept = headers
                     .get(ACCEPT)
                     .and_then(|value| value.to_str().ok())
@@ -160,6 +161,7 @@ impl HttpServer {
                 )
             },
         );
+
         let router = Router::new()
             .route("/livez", live)
             .route("/readyz", ready)
@@ -171,6 +173,7 @@ impl HttpServer {
         let Some(thread) = self.thread.0.as_ref().map(Runtime::handle) else {
             return;
         };
+
         loop {
             let Ok((stream, address)) = self.listener.accept().await else {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -239,6 +242,7 @@ async fn serve_connection(
             (Box::pin(stream), Client { person, ..client })
         }
     };
+
     let answer = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(client.clone()));
         router.clone().oneshot(request.map(Body::new))
@@ -247,6 +251,7 @@ async fn serve_connection(
     http.timer(TokioTimer::new())
         .header_read_timeout(REQUEST_TIMEOUT)
         .max_header_size(HEADER_BYTES_MAX);
+
     // An error means that the client has gone, or did not keep to the rules.
     let _ = http.serve_connection(TokioIo::new(stream), answer).await;
 }
@@ -269,6 +274,7 @@ pub(super) async fn with_whole_body(
         }
         Some(Ok(whole))
     };
+
     let refused = match tokio::time::timeout(REQUEST_TIMEOUT, received).await {
         Ok(Some(Ok(whole))) => return Ok(Request::from_parts(parts, Body::from(whole))),
         Ok(Some(Err(too_large))) => too_large,
@@ -349,6 +355,7 @@ mod tests {
             );
             assert!(answer.ends_with(&format!("\r\n\r\n{body}")), "{answer}");
         }
+
         assert!(fetch(address, "/", "").await.starts_with("HTTP/1.1 404"));
     }
 

@@ -98,6 +98,7 @@ impl Collector for Metrics {
                 }
             }
         }
+
         write_changes(&mut page, &self.cluster)?;
         write_logins(&mut page, &self.logins)?;
         write_tanist(&mut page, &self.cluster, &self.status)
@@ -117,6 +118,7 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "Partitions that refuse acks=all writes, because too few replicas are in sync",
         counts.under_min_isr,
     )?;
+
     page.number(
         "tanist_partitions_at_min_isr",
         "Partitions that refuse acks=all writes if one more in-sync replica is lost",
@@ -127,6 +129,7 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "Partitions with a replica that is not in sync, except those that are being reassigned",
         counts.under_replicated,
     )?;
+
     page.number(
         "tanist_partitions_reassigning",
         "Partitions that are being reassigned",
@@ -137,6 +140,7 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "Partitions whose replicas are all in the same rack, although there are several racks",
         replication.in_one_rack,
     )?;
+
     page.number(
         "tanist_partitions_off_preferred_leader",
         "Partitions that are not led by the first broker of their replica list",
@@ -147,6 +151,7 @@ fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetri
         "Partitions with fewer replicas than the setting risks.replicas_min",
         replication.below_policy,
     )?;
+
     page.number(
         "tanist_reassignment_idle_seconds",
         "How long the slowest reassignment has made no progress",
@@ -177,6 +182,7 @@ fn write_brokers(
             .get(&broker.id)
             .map(|(host, _)| host.clone())
             .unwrap_or_default();
+
         (
             [
                 ("broker", broker.id.0.to_string()),
@@ -186,6 +192,7 @@ fn write_brokers(
             1_u32,
         )
     });
+
     page.gauge(
         "tanist_broker_info",
         "Always 1. Joins the rack and the host to other metrics",
@@ -200,6 +207,7 @@ fn write_brokers(
                 .filter_map(|broker| Some((broker_label(broker.id), value(broker)?))),
         )
     };
+
     each(
         "tanist_broker_fenced",
         "Whether Kafka has taken the broker out of service",
@@ -217,6 +225,7 @@ fn write_brokers(
             u64::try_from(failed.count()).ok()
         },
     )?;
+
     each(
         "tanist_broker_leaders",
         "Partitions that the broker leads",
@@ -227,6 +236,7 @@ fn write_brokers(
         "Replicas on the broker",
         &|broker| Some(broker.replicas.into()),
     )?;
+
     each(
         "tanist_broker_replicas_out_of_sync",
         "Replicas on the broker that are not in the ISR",
@@ -237,6 +247,7 @@ fn write_brokers(
         "How many records the broker's slowest replica is behind its leader",
         &|broker| Some(broker.lag?.records),
     )?;
+
     let lag_times = brokers
         .iter()
         .filter_map(|broker| Some((broker_label(broker.id), broker.lag?.time.as_secs_f64())));
@@ -249,6 +260,7 @@ fn write_brokers(
         .metadata_lags
         .iter()
         .map(|(id, lag)| (broker_label(*id), lag.as_secs_f64()));
+
     page.gauge(
         "tanist_broker_metadata_lag_seconds",
         "How long the broker has been behind in Kafka's metadata log",
@@ -268,6 +280,7 @@ fn write_log_dirs(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics
             values.filter_map(|(broker, dir)| Some((labels(broker, dir), value(dir)?))),
         )
     };
+
     each(
         "tanist_log_dir_used_bytes",
         "Used space of the volume that the log directory is on",
@@ -281,6 +294,7 @@ fn write_log_dirs(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics
         "Size of the volume that the log directory is on",
         |dir| dir.volume_bytes.map(|(total, _)| total),
     )?;
+
     each(
         "tanist_log_dir_offline",
         "Whether Kafka has given up the log directory after an error",
@@ -300,6 +314,7 @@ fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt:
         "How often a replica that was not in sync has become leader, so that records may be lost",
         [(NO_LABELS, changes.unclean_elections)],
     )?;
+
     let brokers = cluster
         .replication
         .iter()
@@ -314,6 +329,7 @@ fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt:
                 .unwrap_or_default(),
         )
     });
+
     page.counter(
         "tanist_isr_shrinks",
         "How often the broker has left ISRs after it was in all of them. A restart counts once",
@@ -325,6 +341,7 @@ fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt:
             cluster.response_times.get(&broker.id)?,
         ))
     });
+
     page.histogram(
         "tanist_broker_response_seconds",
         "Response time of the broker to this node's pings",
@@ -364,6 +381,7 @@ fn write_tanist(
         "Controllers that do not follow the active one",
         cluster.controllers_behind.map(|behind| (NO_LABELS, behind)),
     )?;
+
     let answers =
         |heard_ago: Option<Duration>| heard_ago.is_some_and(|ago| ago <= NODE_SILENCE_MAX);
     page.number(
@@ -375,6 +393,7 @@ fn write_tanist(
             .filter(|node| answers(node.heard_ago))
             .count(),
     )?;
+
     page.number(
         "tanist_paused",
         "Whether Tanist is paused",
@@ -385,6 +404,7 @@ fn write_tanist(
         "Age of the data that this node has about the cluster",
         [([("source", "metadata")], cluster.metadata_age.as_secs_f64())],
     )?;
+
     let mut findings: BTreeMap<FindingKind, u32> = FindingKind::VARIANTS
         .iter()
         .map(|kind| (*kind, 0))
@@ -397,6 +417,7 @@ fn write_tanist(
         .into_iter()
         .map(|(kind, count)| ([("kind", kind.name())], count));
     page.gauge("tanist_findings", "Open findings about brokers", findings)?;
+
     let count = |wanted: fn(&PlanState) -> bool| {
         status
             .plans
@@ -407,6 +428,7 @@ fn write_tanist(
     let is_held = |state: &Option<IncidentState>| {
         matches!(state, Some(IncidentState::NoAction(Inaction::Held(_))))
     };
+
     let plans = [
         (
             "waiting",
@@ -425,6 +447,7 @@ fn write_tanist(
             count(|state| matches!(state, PlanState::InFlight)),
         ),
     ];
+
     page.gauge(
         "tanist_plans",
         "Plans for open incidents: waiting for approval, held back by Tanist's checks, or running",
@@ -434,6 +457,7 @@ fn write_tanist(
         .failover_times
         .iter()
         .map(|(phase, times)| ([("phase", <&str>::from(phase))], times));
+
     page.histogram(
         "tanist_failover_seconds",
         "Duration of each phase of a failover",
@@ -504,6 +528,7 @@ impl MetricsWriter<'_> {
         if values.peek().is_none() {
             return Ok(());
         }
+
         let mut metric = self
             .0
             .encode_descriptor(name, help, None, MetricType::Histogram)?;
@@ -518,6 +543,7 @@ impl MetricsWriter<'_> {
                 .iter()
                 .copied()
                 .chain([times.count.saturating_sub(below)]);
+
             let buckets: Vec<(f64, u64)> = ends.zip(counts).collect();
             let sum = times.sum.as_secs_f64();
             metric.encode_family(&labels)?.encode_histogram::<NoLabels>(

@@ -86,6 +86,7 @@ pub(super) fn router(site: Site) -> Router {
         free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)),
         seal,
     };
+
     Router::new()
         .route("/incidents/{id}/report.md", get(report))
         .route("/audit/export", get(export))
@@ -145,6 +146,7 @@ async fn show(
     let Some(screen) = Screen::at(&uri) else {
         return PageError::NotFound.into_response();
     };
+
     if wants_updates(&headers) {
         return updates(free, REFRESH_INTERVAL, move || {
             let site = site.clone();
@@ -152,6 +154,7 @@ async fn show(
             async move { site.show(&screen).await.ok().map(|page| page.fragments()) }
         });
     }
+
     match site.show(&screen).await {
         // A forecast is for one moment, and its form must keep what people choose.
         Ok(page) if matches!(screen, Screen::WhatIf(_)) => Html(page.html(None)).into_response(),
@@ -194,6 +197,7 @@ where
         let why = "Too many pages are open. Reload this one to see news.\n";
         return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     };
+
     // The first tick is due at once.
     let mut ticks = interval(pause);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -212,13 +216,16 @@ where
                 .filter(|part| !sent.contains(part))
                 .map(String::as_str)
                 .collect();
+
             if message.is_empty() {
                 // The script would consider a silent server dead. The title is short.
                 message.extend(now.first().map(String::as_str));
             }
+
             let event = Event::default().retry(RECONNECT_AFTER).data(message);
             Some((Ok::<_, Infallible>(event), (read, ticks, now, place)))
         },
     );
+
     Sse::new(changes).into_response()
 }

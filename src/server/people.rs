@@ -61,6 +61,7 @@ impl People {
                     },
                 ))
             });
+
         changed.or_else(|| Some((self.role_in_file(person)?, RoleSource::SettingsFile)))
     }
 
@@ -103,6 +104,7 @@ impl People {
                 PersonSetting::Token(person) => drop(with_token.insert(person)),
             }
         }
+
         known.extend(with_token.iter().cloned());
         let view = |person: Person| {
             let (role, role_source) = self
@@ -118,6 +120,7 @@ impl People {
                 },
             )
         };
+
         PeopleView {
             people: known.into_iter().map(view).collect(),
         }
@@ -171,6 +174,7 @@ pub(super) mod tests {
             changed(&PersonSetting::Role(olga.clone()), "reader"),
             changed(&PersonSetting::Token(ben.clone()), &digest(&token)),
         ]));
+
         assert_eq!(people.role_of(&olga), Some(UserRole::Reader));
         assert_eq!(people.owner_of(&token), Some(ben.clone()));
         let person = |role_source, has_token| PersonView {
@@ -182,6 +186,7 @@ pub(super) mod tests {
             admin: Person("root".to_owned()).into(),
             wall_ms: 7,
         };
+
         let expected = BTreeMap::from([
             (ben, person(RoleSource::Default, true)),
             (olga, person(by_root, false)),

@@ -69,6 +69,7 @@ pub(super) fn router(site: Site) -> Router {
         .route("/api/v1/openapi.json", get(description))
         .route("/api/v1/records", get(records))
         .route("/api/{*unknown}", any(unknown));
+
     for name in DESCRIPTION
         .get("paths")
         .and_then(Value::as_object)
@@ -83,6 +84,7 @@ pub(super) fn router(site: Site) -> Router {
         };
         router = router.route(name, method);
     }
+
     router = router.method_not_allowed_fallback(wrong_method);
     router.with_state(Server {
         site,
@@ -116,6 +118,7 @@ async fn send(
     if let Some(refused) = refuse_unless_json(&headers) {
         return refused;
     }
+
     let body = match body {
         Ok(body) => body,
         Err(error) => return problem(error.status(), &error.body_text(), None),
@@ -125,6 +128,7 @@ async fn send(
     } else {
         serde_json::from_slice::<Value>(&body)
     };
+
     let request = parameters.and_then(|parameters| match &parameters {
         // Requests without parameters are plain text in JSON.
         Value::Object(none) if none.is_empty() => serde_json::from_value(name.as_str().into())
@@ -142,6 +146,7 @@ async fn send(
             );
         }
     };
+
     let key = headers
         .get(IDEMPOTENCY_KEY)
         .map(|key| request_id(&[key.as_bytes(), name.as_bytes(), &body]));
@@ -213,6 +218,7 @@ fn respond(answer: &OperatorResponse) -> Response {
         OperatorResponse::Refused(_) | OperatorResponse::Superseded { .. } => StatusCode::CONFLICT,
         _ => StatusCode::OK,
     };
+
     match render::json::answer(answer) {
         Ok(json) if status == StatusCode::OK => {
             ([(CONTENT_TYPE, "application/json")], json).into_response()
@@ -259,6 +265,7 @@ async fn records(
             None,
         );
     };
+
     let site = server.site.seen_by(visitor);
     let seen = headers
         .get(LAST_EVENT)
@@ -270,6 +277,7 @@ async fn records(
             other => return respond(&other),
         },
     };
+
     // A client that reconnects before the first record continues here.
     let first = Event::default().id(last.0.to_string());
     let start = (site, last, Vec::<AuditEntry>::new(), place);
@@ -290,6 +298,7 @@ async fn records(
                     waiting.reverse();
                 }
             }
+
             let entry = waiting.pop()?;
             last = entry.index;
             let json = serde_json::to_string(&entry).unwrap_or_default();
@@ -300,6 +309,7 @@ async fn records(
             Some((Ok::<_, Infallible>(event), (site, last, waiting, place)))
         },
     );
+
     Sse::new(once(ready(Ok(first))).chain(stream))
         .keep_alive(KeepAlive::default())
         .into_response()
@@ -326,6 +336,7 @@ fn describe() -> Value {
             json!({ "type": "object", "properties": properties, "required": required })
         })
         .collect();
+
     let paths: Map<String, Value> = variants::<RequestBody>(&mut generator)
         .into_iter()
         .map(|(name, parameters, summary)| {
@@ -346,6 +357,7 @@ fn describe() -> Value {
             "required": ["type", "title", "status", "detail"],
         }),
     );
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -384,6 +396,7 @@ fn variants<T: JsonSchema>(
             .and_then(Value::as_str)
             .unwrap_or_default()
             .to_owned();
+
         // Variants without content are constants, and those without a description share one list.
         let constants = one
             .get("enum")
@@ -399,10 +412,12 @@ fn variants<T: JsonSchema>(
             .and_then(Value::as_object)
             .into_iter()
             .flatten();
+
         found.extend(
             contents.map(|(name, content)| (name.clone(), Some(content.clone()), text.clone())),
         );
     }
+
     found
 }
 
@@ -418,9 +433,11 @@ fn path(name: &str, parameters: Option<Value>, summary: &str) -> Value {
     } else {
         summary.replace('\n', " ")
     };
+
     if question(name).is_some() {
         return json!({ "get": { "operationId": name, "summary": summary, "responses": responses } });
     }
+
     let schema = parameters.unwrap_or_else(|| json!({ "type": "object", "maxProperties": 0 }));
     let key = json!({
         "name": "Idempotency-Key", "in": "header", "schema": { "type": "string" },
@@ -453,6 +470,7 @@ mod tests {
                 "{path}: {paths:?}"
             );
         }
+
         let schemas = DESCRIPTION.pointer("/components/schemas").unwrap();
         assert!(schemas.get("StatusView").is_some(), "{schemas}");
     }

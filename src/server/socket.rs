@@ -50,6 +50,7 @@ impl SocketServer {
         if UnixStream::connect(path).await.is_ok() {
             return Err(SocketError::InUse(path.to_owned()));
         }
+
         let create = || {
             // `/run` is empty after each boot.
             path.parent().map(std::fs::create_dir_all).transpose()?;
@@ -65,6 +66,7 @@ impl SocketServer {
                 path: path.to_owned(),
             })
         };
+
         create().map_err(|error| SocketError::Create(path.to_owned(), error))
     }
 
@@ -119,6 +121,7 @@ fn visitor(uid: Uid, people: &People) -> Visitor {
         .map(|user| user.name)
         .filter(|name| is_valid_name(name));
     let person = Person(name.unwrap_or_else(|| format!("uid {uid}")));
+
     // Root and the node's own user can edit the settings file and replace the program. A role that
     // somebody else has given them would protect nothing, and could lock them out.
     let role = if uid.is_root() || uid == Uid::effective() {
@@ -185,6 +188,7 @@ pub(crate) mod tests {
             .await
             .err()
             .unwrap();
+
         assert!(refused.to_string().contains("api.socket"), "{refused}");
     }
 }

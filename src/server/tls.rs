@@ -31,6 +31,7 @@ pub fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, TlsError> {
     for authority in certificates(&files.ca)? {
         roots.add(authority).map_err(|error| unusable(&error))?;
     }
+
     let key =
         PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|error| unusable(&error))?;
     let provider = Arc::new(ring::default_provider());
@@ -40,6 +41,7 @@ pub fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, TlsError> {
         .allow_unauthenticated()
         .build()
         .map_err(|error| unusable(&error))?;
+
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
@@ -70,6 +72,7 @@ pub(super) fn certificate_name(der: &[u8]) -> Option<Person> {
                 _ => None,
             })
     };
+
     let name = common_name.or_else(alternative_name)?;
     is_valid_name(&name).then_some(Person(name))
 }
@@ -89,12 +92,14 @@ mod tests {
                     .distinguished_name
                     .push(rcgen::DnType::CommonName, common);
             }
+
             params
                 .self_signed(&rcgen::KeyPair::generate().unwrap())
                 .unwrap()
                 .der()
                 .to_vec()
         };
+
         let named = |der: Vec<u8>| certificate_name(&der).map(|person| person.0);
         assert_eq!(
             named(der(Some("alice"), &["a.example"])).as_deref(),
@@ -104,6 +109,7 @@ mod tests {
             named(der(None, &["b.example"])).as_deref(),
             Some("b.example")
         );
+
         assert_eq!(named(der(None, &[])), None);
         assert_eq!(named(der(Some("al\u{1b}ice"), &[])), None);
         assert_eq!(certificate_name(b"no certificate"), None);

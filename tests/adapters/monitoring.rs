@@ -70,6 +70,7 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
             );
         }
     };
+
     let alert = |name: &str, cluster: &str, severity: &str| json!({ "labels": { "alertname": name, "cluster": cluster, "severity": severity } });
     let alerts = json!([
         alert("TanistIncident", "eu", "critical"),
@@ -79,6 +80,7 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
         alert("KafkaNoActiveController", "us", "critical"),
     ]);
     let request = reqwest::Client::new().post(format!("{}/api/v2/alerts", alertmanager.url));
+
     let answer = request
         .header("Content-Type", "application/json")
         .body(alerts.to_string())
@@ -92,5 +94,6 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     assert_eq!(muted(&alertmanager).await, ["\"KafkaPartitionsOffline\""]);
 }

@@ -73,6 +73,7 @@ impl Node {
             file,
             timing: FAST,
         };
+
         let inputs = NotifierInputs {
             notifications: active,
             maintenance: maintained,

@@ -51,6 +51,7 @@ async fn connected_nodes_exchange_frames_in_both_directions() {
         to: 2,
         ..RaftPeerMessage::default()
     };
+
     assert_eq!(
         a.links.send(B, PeerFrame::Raft(Box::new(message.clone()))),
         SendOutcome::Queued
@@ -126,6 +127,7 @@ async fn frames_without_connection_are_dropped_and_counted() {
         a.links.send(B, text_frame("dropped")),
         SendOutcome::NotConnected
     );
+
     assert_eq!(
         a.links.send(NodeId(9), text_frame("dropped")),
         SendOutcome::NotConnected
@@ -163,6 +165,7 @@ async fn node_with_another_store_id_is_refused() {
             }
     })
     .await;
+
     b.stop().await;
     let mut wiped = options(B, at_b, &[(A, at_a)], certificate(B));
     wiped.identity.store_id = [77; 16];
@@ -190,6 +193,7 @@ async fn foreign_node_is_refused_with_reason() {
         &[(A, at_a)],
         certificate(NodeId(5)),
     );
+
     for (stranger, reason) in [
         (other_cluster, Reason::KafkaCluster),
         (other_config, Reason::ConfigDiffers),
@@ -205,6 +209,7 @@ async fn certificate_of_another_node_is_refused() {
     let at_a = free_address();
     let at_b = free_address();
     let mut a = Node::start(options(A, at_a, &[(B, at_b)], authority.certificate(A))).await;
+
     // Node 2 uses the certificate of node 3.
     let mut b = Node::start(options(
         B,
@@ -214,6 +219,7 @@ async fn certificate_of_another_node_is_refused() {
     ))
     .await;
     assert_eq!(b.refused(A).await.reason, Reason::Certificate);
+
     // Node 1 refuses this certificate too when it connects to node 2.
     let down = a
         .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
@@ -233,6 +239,7 @@ async fn certificate_of_another_authority_is_refused() {
         authority.certificate(A),
     ))
     .await;
+
     let mut stranger = Node::start(options(
         B,
         free_address(),
@@ -247,6 +254,7 @@ async fn certificate_of_another_authority_is_refused() {
         stranger.links.send(A, text_frame("let me in")),
         SendOutcome::NotConnected
     );
+
     a.assert_nothing_received().await;
 }
 
@@ -319,6 +327,7 @@ async fn invalid_data_does_not_disturb_other_connections() {
             tokio::time::timeout(Duration::from_secs(5), stranger.read_to_end(&mut answer)).await;
         assert!(closed.is_ok(), "the node must close the connection");
     }
+
     a.links.send(B, text_frame("undisturbed"));
     assert_eq!(b.frame().await, (A, text_frame("undisturbed")));
 }
@@ -334,6 +343,7 @@ async fn idle_connections_do_not_keep_a_node_out() {
         stranger.bind("127.0.0.9:0".parse().unwrap()).unwrap();
         idle.push(stranger.connect(at_a).await.unwrap());
     }
+
     let began = tanist::adapters::clock::now();
     let mut b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
     b.until(|event| *event == LinkEvent::Up(A)).await;

@@ -21,6 +21,7 @@ fn persisted_log_is_read_back() {
     for index in 2..=30 {
         store.persist(&persist(index)).unwrap();
     }
+
     // Another leader replaces the last three entries.
     let mut replacing = persist(28);
     replacing.entries[0].term = Term(9);
@@ -31,6 +32,7 @@ fn persisted_log_is_read_back() {
         .unwrap()
         .recover(u64::MAX)
         .unwrap();
+
     assert_eq!(recovered.check(), Ok(()));
     assert_eq!(recovered.entries.len(), 27);
     assert_eq!(recovered.last_index(), RaftIndex(28));
@@ -55,6 +57,7 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
     for index in 2..=100 {
         store.persist(&persist(index)).unwrap();
     }
+
     let members = Members::voters([NodeId(1), NodeId(2), NodeId(3)]);
     let own = SnapshotData {
         index: RaftIndex(60),
@@ -82,6 +85,7 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
         (recovered.compacted_to.index, recovered.snapshot.clone()),
         (RaftIndex(40), own.clone())
     );
+
     // With a small limit, entries that the snapshot covers are not loaded.
     let limited = store.recover(0).unwrap();
     assert_eq!(limited.check(), Ok(()));
@@ -92,6 +96,7 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
         .iter()
         .map(|e| e.index.0)
         .collect();
+
     assert_eq!(read, [41], "at least one entry must be returned");
     assert_eq!(
         store
@@ -159,6 +164,7 @@ fn init_refuses_a_directory_that_is_not_empty() {
         1,
         "init must not change the directory"
     );
+
     let dir = prepared();
     let result = RaftStore::init(dir.path(), &owner(), [2; 16], &first().recovered);
     assert!(matches!(result, Err(StoreError::NotEmpty { .. })));
@@ -195,6 +201,7 @@ fn directory_of_another_node_or_cluster_is_refused() {
         ),
         "{error}"
     );
+
     let other = StoreOwner {
         cluster: ClusterId("another".into()),
         ..owner()
@@ -228,5 +235,6 @@ fn node_that_waits_to_join_is_recovered() {
         .unwrap()
         .recover(u64::MAX)
         .unwrap();
+
     assert_eq!(recovered, RecoveredState::awaiting_admission());
 }

@@ -15,6 +15,7 @@ fn missing_packages_are_named_with_the_install_command() {
             std::os::unix::fs::symlink(found, bare.path().join(tool)).unwrap();
         }
     }
+
     // Without `apt-get` in the path, the script behaves as if the user may not install packages.
     let refused = command("setup.sh", &["demo"])
         .env("PATH", bare.path())
@@ -28,6 +29,7 @@ fn missing_packages_are_named_with_the_install_command() {
         "{output}{}",
         text(&refused.stderr)
     );
+
     assert!(
         output.contains("missing Debian packages: gcc g++ make "),
         "{output}"

@@ -60,6 +60,7 @@ pub(crate) async fn exchange(
         .write_all(&[&length[..], &request].concat())
         .await
         .unwrap();
+
     let mut answer = vec![0; usize::try_from(stream.read_i32().await.unwrap()).unwrap()];
     stream.read_exact(&mut answer).await.unwrap();
     // Skip the response header: the correlation ID and an empty list of tags.

@@ -25,6 +25,7 @@ impl Alertmanager {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
+
         let started = Self {
             process,
             url: format!("http://{address}"),
@@ -36,6 +37,7 @@ impl Alertmanager {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+
         panic!("Alertmanager did not start within 30 s");
     }
 

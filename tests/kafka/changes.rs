@@ -60,6 +60,7 @@ impl Testbed {
             .into_iter()
             .map(endpoint)
             .collect();
+
         let probe = KafkaProbe::start(KafkaOptions {
             role,
             ..KafkaOptions::new(bootstrap, Options::new(Rights::ReadWrite))
@@ -107,6 +108,7 @@ impl Testbed {
                 }
                 other => panic!("{change:?}: {other:?}"),
             }
+
             // Afterwards, each broker knows the new state.
             if !matches!(
                 change,
@@ -115,6 +117,7 @@ impl Testbed {
                 self.await_partitions_everywhere(&applied).await;
             }
         }
+
         applied
     }
 
@@ -135,6 +138,7 @@ impl Testbed {
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+
         self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
     }
 
@@ -176,6 +180,7 @@ impl Testbed {
             if value.as_deref() == wanted {
                 return;
             }
+
             assert!(
                 clock::now() < deadline,
                 "{name} of {owner:?} is {value:?} instead of {wanted:?}"
@@ -268,6 +273,7 @@ async fn topic_is_created(testbed: &Testbed) -> TopicId {
     let StepStatus::Done { applied, .. } = created else {
         panic!("{created:?}")
     };
+
     let view = testbed
         .cluster
         .await_in_sync(TOPIC, PATIENCE)
@@ -277,6 +283,7 @@ async fn topic_is_created(testbed: &Testbed) -> TopicId {
         applied.iter().map(|id| id.topic).collect::<Vec<_>>(),
         [TopicId(*view.id.as_bytes()); 2]
     );
+
     assert_eq!(
         testbed.refusal(create("86400000")).await.0,
         StepRefusal::TopicExists
@@ -289,6 +296,7 @@ async fn topic_is_created(testbed: &Testbed) -> TopicId {
             Some("86400000"),
         )
         .await;
+
     TopicId(*view.id.as_bytes())
 }
 
@@ -302,6 +310,7 @@ async fn partitions_are_added(testbed: &Testbed, topic: TopicId) {
         testbed.refusal(add(9)).await.0,
         StepRefusal::InvalidReplicas
     );
+
     testbed.apply(add(1), 1).await;
     let view = testbed.cluster.topic(TOPIC).await.unwrap();
     let mut replicas: Vec<_> = view
@@ -384,6 +393,7 @@ async fn throttled_copy_is_cancelled(testbed: &Testbed, partition: PartitionId) 
                 .is_ok()
         );
     }
+
     testbed
         .apply(throttle(partition.topic, Some("1000")), 0)
         .await;
@@ -392,6 +402,7 @@ async fn throttled_copy_is_cancelled(testbed: &Testbed, partition: PartitionId) 
             .await_setting(broker, Configured::Broker(broker), RATES[0], Some("1000"))
             .await;
     }
+
     testbed
         .apply(reassign(partition, &[1, 2], &[1, 2, 3]), 1)
         .await;
@@ -419,6 +430,7 @@ async fn throttled_copy_is_cancelled(testbed: &Testbed, partition: PartitionId) 
             .await_setting(broker, Configured::Broker(broker), RATES[1], None)
             .await;
     }
+
     testbed
         .await_setting(
             1,

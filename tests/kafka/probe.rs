@@ -92,6 +92,7 @@ impl Watch {
             };
             (id.0 == broker).then_some(observation.at)
         };
+
         let times: Vec<_> = self.observations.iter().filter_map(answered_at).collect();
         assert!(
             times.len() >= 2,
@@ -137,6 +138,7 @@ fn leader(topology: &Topology, number: i32) -> Option<i32> {
         topic: *topic,
         number,
     };
+
     topology
         .partitions
         .get(&partition)?
@@ -156,6 +158,7 @@ async fn probe_reports_healthy_cluster_and_faults() {
             .collect(),
         Options::new(Rights::ReadOnly),
     );
+
     options.cluster = Some(ClusterId(cluster.cluster_id().to_owned()));
     options.intervals.new_connection = Duration::from_secs(1);
     let mut watch = Watch {
@@ -196,6 +199,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
             missing.insert(format!("{kind} {broker}"));
         }
     }
+
     missing.extend(["quorum", "reassignments", "metadata"].map(str::to_owned));
     let started_at = clock::now();
     watch
@@ -260,6 +264,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
             missing.is_empty().then_some(())
         })
         .await;
+
     println!(
         "all observations {:?} after the start of the probe",
         started_at.elapsed()
@@ -300,6 +305,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
         .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
         .await
         .unwrap();
+
     let requested_at = clock::timestamp();
     watch.probe.request(ProbeRequest::Quorum {
         excluded: BTreeSet::from([BrokerId(3)]),
@@ -312,6 +318,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
             (requested_at <= reading.sent_at).then(|| (observation.at, reading.clone()))
         })
         .await;
+
     let lag: BTreeMap<_, _> = reading
         .log_ends
         .iter()
@@ -321,6 +328,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
         "catch-up check after {:?}; lag by broker: {lag:?}",
         checked_at.since(requested_at)
     );
+
     assert!(checked_at.since(requested_at) < Duration::from_secs(1));
 
     let sent = clock::timestamp();
@@ -334,6 +342,7 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
             (leader(topology(observation)?, 0) == Some(1)).then_some(observation.at)
         })
         .await;
+
     println!(
         "the new leader was seen {:?} after the election was sent",
         seen_at.since(sent)
@@ -347,6 +356,7 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
     let broker = Configured::Broker(1);
     let limit = "max.connections.per.ip";
     watch.skip_to_now().await;
+
     // More connections are open already. Kafka accepts 0 only with exceptions.
     let changed = admin
         .alter(&broker, &[(limit, Some("1"))], WITHIN)
@@ -363,6 +373,7 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
         };
         Some((observation.at, error))
     };
+
     let (refused_at, error) = watch.until("a refused connection", new_connection).await;
     assert_eq!(error, Some(ProbeError::ConnectionLimit));
     watch
@@ -379,6 +390,7 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
             (refused_at <= *sent_at).then_some(())
         })
         .await;
+
     assert!(
         watch
             .observations
@@ -389,6 +401,7 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
         .alter(&broker, &[(limit, None)], WITHIN)
         .await
         .unwrap();
+
     watch
         .until("a new connection", |observation| {
             new_connection(observation).filter(|(_, error)| error.is_none())
@@ -406,6 +419,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
         })
         .await;
     let mut refused = 0;
+
     let refused_twice = watch
         .until("two refused connections", |observation| {
             refused += usize::from(connection_event(observation, 3)? == ConnectionEvent::Refused);
@@ -417,6 +431,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
         closed.since(killed),
         refused_twice.since(killed)
     );
+
     // Measure from the close, because the kernel decides when that is visible.
     assert!(
         refused_twice.since(closed) < Duration::from_millis(500),
@@ -428,6 +443,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
             (leader(topology(observation)?, 1)? != 3).then_some(())
         })
         .await;
+
     for other in [1, 2] {
         let gap = watch.longest_gap(other);
         println!("longest gap between answered pings of broker {other}: {gap:?}");
@@ -471,6 +487,7 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
             .then_some(observation.at)
         })
         .await;
+
     println!(
         "stop: the first ping timed out after {:?}",
         timed_out.since(stopped)
@@ -485,6 +502,7 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
                 .then_some(())
         })
         .await;
+
     watch.cluster.heal(&stop).unwrap();
     let resumed = clock::timestamp();
     watch
@@ -504,6 +522,7 @@ async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
             },
         )
         .await;
+
     for other in [1, 3] {
         let gap = watch.longest_gap(other);
         println!("longest gap between answered pings of broker {other}: {gap:?}");
@@ -521,6 +540,7 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
             Some((reading.controller, reading.controller_epoch))
         })
         .await;
+
     watch
         .cluster
         .inject(&Fault::at(tanist_lab::FaultKind::Kill, active))
@@ -534,6 +554,7 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
             (epoch < quorum.controller_epoch).then_some(observation.at)
         })
         .await;
+
     println!(
         "the next controller answered {:?} after the kill",
         next.since(killed)
@@ -543,6 +564,7 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
         partition: TopicPartition::new(TOPIC, 5),
         replicas: Some(vec![2, 1, 3]),
     };
+
     admin
         .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
         .await

@@ -57,6 +57,7 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
         .into(),
         ..ClusterOptions::default()
     };
+
     Cluster::start(options).await.unwrap()
 }
 
@@ -86,6 +87,7 @@ async fn logins_survive_short_sessions_and_changed_secrets() {
         })
         .await;
     }
+
     doctor_shows_the_mode_in_force(&trio);
     short_sessions_are_not_noticed(&cluster, &trio).await;
     changed_password_is_used(&cluster, &trio).await;
@@ -117,6 +119,7 @@ async fn issue_token(
             base64(format!("{}:{secret}", secrets::USER).as_bytes(), b"+/")
         )
     };
+
     // The nodes share the file with the password, which the test changes.
     let is_client = [secrets::PASSWORD, NEW_PASSWORD]
         .iter()
@@ -127,6 +130,7 @@ async fn issue_token(
             r#"{"error":"invalid_client"}"#.to_owned(),
         );
     }
+
     let now = clock::wall_ms() / 1_000;
     let lifetime = TOKEN_LIFETIME.as_secs();
     let claims = format!(r#"{{"sub":"tanist","iat":{now},"exp":{}}}"#, now + lifetime);
@@ -158,6 +162,7 @@ fn base64(bytes: &[u8], last_two: &[u8; 2]) -> String {
             text.push(if digit <= chunk.len() { letter } else { '=' });
         }
     }
+
     text
 }
 
@@ -200,6 +205,7 @@ async fn connect(
         ..Options::new(Rights::ReadOnly)
     };
     let connection = Connection::open(peer, &options).await?;
+
     // A listener with SASL answers the first request without a login.
     connection
         .topology(TopicFilter::Brokers, PATIENCE)
@@ -243,6 +249,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
         password_file: wrong_password.clone(),
         ..sasl(cluster, mechanism)
     };
+
     let public = TlsOptions {
         ca: None,
         ..tls(cluster)
@@ -252,6 +259,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
         certificate: Some((own("tanist.crt"), own("tanist.key"))),
         ..tls(cluster)
     };
+
     let cases = [
         (
             &with_sasl,
@@ -293,6 +301,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
         (&with_sasl, None, None, Some(LoginFailure::TlsRequired)),
         (&plain, Some(tls(cluster)), None, None),
     ];
+
     for (peer, tls, sasl, expected) in cases {
         let case = format!(
             "tls {}, sasl {:?}",
@@ -307,6 +316,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
         } else {
             None
         };
+
         assert_eq!(failure, expected, "{case}: {error}");
         assert!(
             error.to_string().contains("kafka.brokers_security") || expected.is_some(),
@@ -356,6 +366,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
         "--bootstrap-server",
         &address(cluster, Listener::Tanist(SCRAM)).to_string(),
     ]);
+
     command
         .arg("--command-config")
         .arg(file)
@@ -366,6 +377,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
+
     let mut output = BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(
         output
@@ -394,6 +406,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
             }
         }
     };
+
     assert!(
         tokio::time::timeout(PATIENCE, alert)
             .await
@@ -416,6 +429,7 @@ fn imported_client_properties_log_in(cluster: &Cluster) {
         "--secrets",
         &path("secrets"),
     ]);
+
     assert!(imported.status.success(), "{imported:?}");
     std::fs::write(path("kafka.toml"), &imported.stdout).unwrap();
     let checkup = run_tanist(&["doctor", "--config", &path("kafka.toml")]);
@@ -463,6 +477,7 @@ async fn await_status(
         if is_met(&status) {
             return status;
         }
+
         assert!(
             clock::now() < deadline,
             "n{id} did not {awaited}: {status:#}\n{}",
@@ -511,6 +526,7 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
+
     let opened = [0, 1, 2].map(|node| connections()[node] - before[node]);
     println!("new connections within {CALM:?}: {opened:?}");
     assert!(
@@ -539,6 +555,7 @@ async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
         serde_json::json!([]),
         "a refused login is not a failed broker: {status:#}"
     );
+
     assert!(
         status["problems"].to_string().contains("sasl.user"),
         "{status:#}"
@@ -551,6 +568,7 @@ async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
         is_alerted,
     )
     .await;
+
     cluster
         .set_password(SaslMechanism::ScramSha512, Some(NEW_PASSWORD))
         .await
@@ -577,6 +595,7 @@ async fn renewed_certificate_is_used(cluster: &Cluster, trio: &Trio) {
         serde_json::json!([]),
         "a refused login is not a failed broker: {status:#}"
     );
+
     cluster.secrets().renew_client_certificate(None).unwrap();
     await_status(trio, 2, "use the renewed certificate", |status| {
         reaches_all_brokers(status, 2)
@@ -600,6 +619,7 @@ async fn stopped_identity_provider_is_not_a_failure(
         stopped_at.elapsed(),
         status["problems"]
     );
+
     assert_eq!(
         status["incidents"],
         serde_json::json!([]),
@@ -609,6 +629,7 @@ async fn stopped_identity_provider_is_not_a_failure(
         status["problems"].to_string().contains("identity provider"),
         "{status:#}"
     );
+
     let port = url
         .rsplit(':')
         .next()
@@ -634,6 +655,7 @@ fn doctor_shows_the_mode_in_force(trio: &Trio) {
         .unwrap()
         .split_whitespace()
         .collect();
+
     assert!(
         words
             .join(" ")
@@ -667,6 +689,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     let describe = 8;
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("kafka.toml").display().to_string();
+
     let settings = format!(
         "act.mode = \"auto\"\n\
          kafka.bootstrap.servers = \"{}\"\n\
@@ -681,6 +704,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
         secrets::USER,
         cluster.secrets().path("tanist.password")
     );
+
     std::fs::write(&config, settings).unwrap();
     // The brokers need a moment to learn a new ACL.
     let await_resources = async |expected: &[&str]| {
@@ -699,16 +723,19 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
             {
                 return text;
             }
+
             assert!(clock::now() < deadline, "expected {expected:?}: {output:?}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
+
     println!("{}", await_resources(&[]).await);
     create_foreign_acl(cluster, topic, "audit-", prefixed, describe).await;
     println!(
         "{}",
         await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await
     );
+
     // Now Tanist has no rights on the cluster.
     create_foreign_acl(cluster, cluster_kind, "kafka-cluster", literal, alter).await;
     println!("{}", await_resources(&["--cluster"]).await);
@@ -738,6 +765,7 @@ async fn printed_acls_are_enough_for_a_failover() {
             .into(),
             ..ClusterOptions::default()
         });
+
         let cluster = cluster.await.unwrap();
         let topic = cluster
             .create_topic(&TopicPlan::led_by(
@@ -748,6 +776,7 @@ async fn printed_acls_are_enough_for_a_failover() {
             ))
             .await
             .unwrap();
+
         let folder = tempfile::tempdir().unwrap();
         let options = TrioOptions {
             ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
@@ -760,12 +789,14 @@ async fn printed_acls_are_enough_for_a_failover() {
         acls::create_acls(cluster.bootstrap(Listener::Clients)[0], acls).await;
         trio.init().await.unwrap();
         NODE_IDS.iter().for_each(|id| trio.start_node(*id).unwrap());
+
         for id in NODE_IDS {
             await_status(&trio, id, "reach every broker", |status| {
                 reaches_all_brokers(status, id)
             })
             .await;
         }
+
         let knows_topic =
             |status: &Value| status["brokers"][0]["partitions_led"].as_u64() == Some(6);
         await_status(&trio, 1, "know the topic", knows_topic).await;
@@ -784,6 +815,7 @@ async fn printed_acls_are_enough_for_a_failover() {
                 None => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         };
+
         println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
         let records = trio
             .run_command(1, &["audit", "list"])
@@ -811,6 +843,7 @@ fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request
     let commands = text
         .lines()
         .filter(|line| line.contains("--add --allow-principal User:tanist "));
+
     let acls = commands.flat_map(|line| {
         let named_kind = if line.contains("--group") { 3 } else { 2 };
         let (kind, name) = if line.contains("--cluster") {
@@ -824,5 +857,6 @@ fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request
             .filter_map(|rest| rest.split_whitespace().next());
         operations.map(move |operation| acls::allow("User:tanist", kind, name, number(operation)))
     });
+
     acls.collect()
 }

@@ -59,11 +59,13 @@ impl KafkaConnections {
                 .brokers
                 .push(connect(address, Rights::ReadWrite).await);
         }
+
         for address in cluster.controller_addresses() {
             kafka
                 .controllers
                 .push(connect(address, Rights::ReadWrite).await);
         }
+
         kafka
     }
 
@@ -166,6 +168,7 @@ fn all_required_requests_are_supported(kafka: &KafkaConnections) {
             "brokers do not support {api}"
         );
     }
+
     for api in [
         Api::BrokerHeartbeat,
         Api::Fetch,
@@ -177,6 +180,7 @@ fn all_required_requests_are_supported(kafka: &KafkaConnections) {
             "controllers do not support {api}"
         );
     }
+
     let finalized = &kafka.any().features().finalized;
     assert_eq!(
         finalized.get("eligible.leader.replicas.version"),
@@ -196,6 +200,7 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
         .set("group.id", "billing")
         .create()
         .unwrap();
+
     let mut position = TopicPartitionList::new();
     position
         .add_partition_offset(TOPIC, 0, Offset::Offset(0))
@@ -205,6 +210,7 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
     })
     .await;
     let mut found = Vec::new();
+
     for broker in &kafka.brokers {
         let groups: Vec<String> = body(broker.groups(WITHIN).await)
             .into_iter()
@@ -212,6 +218,7 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
             .collect();
         found.extend(body(broker.commits(&groups, WITHIN).await));
     }
+
     assert_eq!(found, [("billing".to_owned(), Ok(vec![(at(0), 0, None)]))]);
 }
 
@@ -232,6 +239,7 @@ async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnection
         registered.nodes.iter().filter(|node| !node.fenced).count(),
         3
     );
+
     // This cluster has no authorizer, so everything is allowed.
     let allowed = body(kafka.any().allowed(WITHIN).await);
     assert!(
@@ -263,6 +271,7 @@ async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
         Some(())
     })
     .await;
+
     let eligible = body(kafka.any().eligibility(&[TOPIC.to_owned()], WITHIN).await);
     assert_eq!(eligible[0].partitions.len(), 3);
     assert!(
@@ -277,6 +286,7 @@ async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
             .create_topics(&[new_topic(TOPIC, &[&[1]], &[])], WITHIN)
             .await,
     );
+
     assert_eq!(repeated[0].error, Some(ResponseError::TopicAlreadyExists));
 }
 
@@ -312,6 +322,7 @@ async fn topic_settings_can_be_read(kafka: &KafkaConnections) {
             "{}",
             setting.name
         );
+
         let is_own = setting.name == "min.insync.replicas";
         assert_eq!(
             (found.is_own, value == "2"),
@@ -334,6 +345,7 @@ async fn only_active_controller_describes_the_quorum(kafka: &KafkaConnections) {
             ),
         }
     }
+
     let quorum = body(kafka.any().quorum(WITHIN).await);
     let observers: BTreeSet<i32> = quorum.observers.iter().map(|replica| replica.id).collect();
     assert_eq!(observers, BTreeSet::from([1, 2, 3]));
@@ -353,6 +365,7 @@ async fn metadata_log(kafka: &KafkaConnections) -> (i64, Vec<i64>) {
         .unwrap()
         .log_end_offset
         .unwrap();
+
     (
         end,
         quorum
@@ -384,6 +397,7 @@ async fn every_replica_returns_its_log_end_offset(kafka: &KafkaConnections) {
         let appended = body(kafka.brokers[0].produce(&[record], Acks::All, WITHIN).await);
         assert_eq!(appended[0].offset, Ok(number));
     }
+
     for broker in &kafka.brokers {
         let ends = body(
             broker
@@ -401,6 +415,7 @@ async fn every_replica_returns_its_log_end_offset(kafka: &KafkaConnections) {
             broker.peer()
         );
     }
+
     let offsets = body(
         kafka.brokers[1]
             .end_offsets(&[at(0)], ReplicaSide::HighWatermark, WITHIN)
@@ -424,6 +439,7 @@ async fn produced_records_can_be_fetched(kafka: &KafkaConnections) {
         bytes_max: 1 << 20,
         wait: Duration::from_millis(100),
     };
+
     let fetched = body(kafka.brokers[0].fetch(&from, WITHIN).await);
     assert_eq!((fetched.error, fetched.high_watermark), (None, Some(5)));
     let records: Vec<_> = fetched
@@ -435,6 +451,7 @@ async fn produced_records_can_be_fetched(kafka: &KafkaConnections) {
         .iter()
         .map(|record| (record.offset, record.value.as_deref().unwrap()))
         .collect();
+
     assert_eq!(values[0], (1, b"record 1".as_slice()));
     assert_eq!(values.len(), 4);
 }
@@ -465,6 +482,7 @@ async fn reorder_and_election_move_the_leader(kafka: &KafkaConnections) {
             .reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN)
             .await,
     );
+
     assert_eq!(ordered[0].error, None, "{:?}", ordered[0].message);
     assert_eq!(body(kafka.any().reassignments(WITHIN).await), vec![]);
     let elected = body(
@@ -478,6 +496,7 @@ async fn reorder_and_election_move_the_leader(kafka: &KafkaConnections) {
         Some(kafka.partition(0).await).filter(|partition| partition.leader == Some(2))
     })
     .await;
+
     assert_eq!(moved.replicas, [2, 1, 3]);
     let repeated = body(
         kafka
@@ -501,6 +520,7 @@ async fn reorder_that_drops_a_replica_is_refused(kafka: &KafkaConnections) {
         Ok(answer) => answer.body[0].error,
         Err(error) => error.code(),
     };
+
     assert_eq!(code, Some(ResponseError::InvalidReplicationFactor));
 }
 
@@ -516,6 +536,7 @@ async fn broker_accepts_only_its_own_settings(kafka: &KafkaConnections) {
         "{:?}",
         other.message
     );
+
     let unknown = alter(kafka.active_controller().await, 9).await;
     assert_eq!(
         unknown.error,
@@ -532,6 +553,7 @@ async fn broker_accepts_only_its_own_settings(kafka: &KafkaConnections) {
         );
         settings.found.into_iter().find_map(|setting| setting.value)
     };
+
     eventually("broker 1 has the new rate", || async {
         current_rate().await.filter(|rate| rate == "1000")
     })
@@ -569,6 +591,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
         &[&[1, 2], &[1, 2]],
         &lists.map(|setting| (setting, "*")),
     );
+
     assert_eq!(
         body(kafka.any().create_topics(&[topic], WITHIN).await)[0].error,
         None
@@ -582,6 +605,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
             .then_some(())
     })
     .await;
+
     throttle(kafka, Some("1000000")).await;
     let started_at = clock::now();
     let order = |partition: i32, list: &[i32]| Order {
@@ -598,6 +622,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
             )
             .await,
     );
+
     assert_eq!(ordered[0].error, None, "{:?}", ordered[0].message);
 
     let ordered = body(
@@ -610,6 +635,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
             )
             .await,
     );
+
     assert_eq!(ordered[0].error, None, "{:?}", ordered[0].message);
     let elected = body(
         kafka
@@ -621,6 +647,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
             )
             .await,
     );
+
     assert_eq!(
         elected[0].error, None,
         "a throttle must not delay elections: {:?}",
@@ -647,6 +674,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
         took > Duration::from_secs(2),
         "the throttle had no effect: {took:?}"
     );
+
     throttle(kafka, None).await;
     assert_eq!(
         body(kafka.any().delete_topics(&[name.to_owned()], WITHIN).await),
@@ -667,6 +695,7 @@ async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConn
         bytes_max: 1 << 20,
         wait: Duration::from_millis(200),
     };
+
     let high_watermark = quorum.high_watermark.unwrap();
     let mut records = 0;
     let mut control = 0;
@@ -687,6 +716,7 @@ async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConn
             }
         }
     }
+
     println!("read {records} records and {control} control batches of the metadata log");
     assert!(records > 20 && control > 0);
 }
@@ -704,6 +734,7 @@ async fn killed_broker_is_noticed_at_once(cluster: &Cluster, kafka: &KafkaConnec
         end.reason,
         CloseReason::Finished | CloseReason::Reset
     ));
+
     let error = kafka.brokers[2].ping(WITHIN).await.unwrap_err();
     assert!(matches!(error, WireError::Closed { .. }), "{error}");
     let Endpoint { host, port } = kafka.brokers[2].peer();
@@ -736,12 +767,14 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
                 replicas.rotate_left(by % partition.replicas.len());
                 replicas
             };
+
             [left, turned(1), turned(2)].map(|list| Order {
                 partition: at(partition.index),
                 replicas: Some(list),
             })
         })
         .collect();
+
     assert!(!orders.is_empty(), "{topic:?}");
     for time in 1..=3 {
         let sent_at = clock::now();
@@ -753,6 +786,7 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
         ) {
             assert_eq!(answer.error, None, "{answer:?}");
         }
+
         let after = eventually("broker 3 is in no ISR", || async {
             let topic = kafka.topic().await;
             topic
@@ -762,6 +796,7 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
                 .then_some(topic)
         })
         .await;
+
         println!(
             "request {time}: broker 3 has left every ISR after {:?}",
             sent_at.elapsed()
@@ -771,6 +806,7 @@ async fn dead_broker_leaves_every_isr_with_one_request(kafka: &KafkaConnections)
             "Kafka did this by itself: {:?}",
             sent_at.elapsed()
         );
+
         for (before, after) in topic.partitions.iter().zip(&after.partitions) {
             let sorted = |replicas: &[i32]| replicas.iter().copied().collect::<BTreeSet<i32>>();
             assert_eq!(
@@ -796,6 +832,7 @@ async fn dead_broker_can_be_unregistered(cluster: &Cluster, kafka: &KafkaConnect
         (nodes.len() == 2).then_some(nodes)
     })
     .await;
+
     assert!(remaining.iter().all(|node| node.id != 3));
     assert_eq!(cluster.brokers().len(), 3);
     let eligible = eventually("broker 3 is in no ISR", || async {
@@ -807,6 +844,7 @@ async fn dead_broker_can_be_unregistered(cluster: &Cluster, kafka: &KafkaConnect
             .then_some(eligible)
     })
     .await;
+
     assert!(
         eligible[0]
             .partitions

@@ -60,6 +60,7 @@ fn plans_are_close_to_the_best_possible_ones() {
             "HiGHS is missing; run `make setup`",
         );
     };
+
     let seed_count = if cfg!(feature = "soak") { 5 } else { 1 };
     let mut fullest_percents = Vec::new();
     for (spec, seed) in (1..)
@@ -97,10 +98,12 @@ fn plans_are_close_to_the_best_possible_ones() {
             );
             continue;
         };
+
         let copied = plan.copied_bytes() >> 20;
         println!(
             "{name}: all brokers are below {fullest} %, {copied} MiB copied, at best {best} MiB"
         );
+
         // The solver reaches 110 %. The optimiser can get stuck above that, but rarely, and by at
         // most a tenth.
         assert!(fullest <= 121, "{name}");
@@ -112,6 +115,7 @@ fn plans_are_close_to_the_best_possible_ones() {
         let all = replicas.sum::<u64>() >> 20;
         assert!(copied <= best + all / 8, "{name}: of {all} MiB");
     }
+
     let compared = fullest_percents.len();
     let all = CLUSTERS.len() * seed_count;
     assert!(
@@ -203,6 +207,7 @@ fn fairest_leaders(cluster: &BalanceInput) -> String {
         }
         equations.add(&one_leader, "= 1");
     }
+
     for (load, led) in loads
         .iter()
         .flat_map(|load| led.iter().map(move |led| (load, led)))
@@ -214,6 +219,7 @@ fn fairest_leaders(cluster: &BalanceInput) -> String {
             .collect();
         equations.add(&terms, "- fullest <= 0");
     }
+
     // Less than 10 % above the mean is no goal, and the search for it takes long.
     equations.add(
         &[(1, "fullest".to_owned())],
@@ -243,11 +249,13 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
             .brokers
             .keys()
             .map(|id| (1, equations.variable(format!("l{number}_{}", id.0))));
+
         let leaders: Vec<_> = leaders.collect();
         equations.add(&leaders, "= 1");
         for ((_, replica), leader) in replicas.iter().zip(&leaders) {
             equations.add(std::slice::from_ref(leader), &format!("- {replica} <= 0"));
         }
+
         let racks: std::collections::BTreeSet<_> = cluster
             .brokers
             .values()
@@ -266,6 +274,7 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
                 "<= 1",
             );
         }
+
         for id in cluster
             .brokers
             .keys()
@@ -274,6 +283,7 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
             write!(copied, " + {} r{number}_{}", partition.bytes >> 20, id.0).unwrap();
         }
     }
+
     for BrokerId(id) in cluster.brokers.keys() {
         for (kind, loads, replicas) in [
             ("r", &replica_loads, cluster.partitions[0].replicas.len()),
@@ -291,6 +301,7 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
             }
         }
     }
+
     equations.minimise(&copied)
 }
 
@@ -311,6 +322,7 @@ fn solve(solver: &Path, equations: &str) -> Option<Solved> {
         format!("mip_max_nodes = {NODES_MAX}\nmip_rel_gap = 0.05\nthreads = 1\n"),
     )
     .unwrap();
+
     let mut command = Command::new(solver.join("bin/highs"));
     // It writes a log into the current folder.
     command
@@ -326,6 +338,7 @@ fn solve(solver: &Path, equations: &str) -> Option<Solved> {
             .trim()
             .to_owned()
     };
+
     let bound = value("Dual bound");
     // HiGHS prints large numbers such as 1.25e+06.
     let digits = |number: &str| {

@@ -65,6 +65,7 @@ fn invariants_hold_under_network_and_disk_faults() {
             refused: torn.refused + world.torn().refused,
         };
     }
+
     println!("torn writes: {torn:?}");
     // Make sure that the simulations have tested something.
     assert!(
@@ -77,6 +78,7 @@ fn invariants_hold_under_network_and_disk_faults() {
         "too few torn writes in {} seeds: {torn:?}",
         seeds()
     );
+
     assert!(
         snapshots > seeds() / 4,
         "only {snapshots} snapshots sent in {} seeds",
@@ -109,6 +111,7 @@ fn crashed_leader_is_replaced_within_three_seconds() {
             .unwrap_or_else(|| panic!("seed {seed}: no leader after five seconds without faults"));
         world.crash(leader);
         let mut waited = Duration::ZERO;
+
         while world.leading().is_none() {
             let step = Duration::from_millis(10);
             world
@@ -184,6 +187,7 @@ fn equal_seeds_give_equal_traces() {
             "seed {seed} ran differently the second time"
         );
     }
+
     let traces: std::collections::BTreeSet<_> =
         (0..20).map(|seed| trace(seed, Chaos::Full)).collect();
     assert_eq!(

@@ -66,6 +66,7 @@ fn check_release(kafka: &str) {
             }
         }
     }
+
     assert!(found.is_empty(), "{}", report(kafka, &found));
 }
 
@@ -136,6 +137,7 @@ fn recording_of_another_release_differs() {
         })
         .flatten()
         .collect();
+
     assert!(
         !found.is_empty(),
         "without ELR, the partition must lose its leader after the fence"

@@ -32,6 +32,7 @@ fn scan(rows: &[DetectedBug]) -> BugScan {
         Reproducer::Seed(_) => None,
     });
     let scenarios: Scenarios = named.map(|name| (name.clone(), text(name))).collect();
+
     BugScan {
         scenarios,
         seeds: 0,
@@ -64,6 +65,7 @@ fn each_invariant_has_a_bug_that_only_its_check_finds() {
         .map(|(number, _)| *number)
         .filter(|number| !covered.contains(number))
         .collect();
+
     assert!(
         missing.is_empty(),
         "invariants without such a bug: {missing:?}"

@@ -101,6 +101,7 @@ fn modules_use_only_lower_layers() {
                 .map(|what| format!("{name}: {what}")),
         );
     }
+
     assert!(
         found.is_empty(),
         "{} violations:\n{}",
@@ -126,6 +127,7 @@ fn controller_keeps_the_order_of_its_table() {
             module.to_owned(),
         )
     };
+
     for (file, imports) in controller_imports() {
         let (own_row, own) = row_of(&file);
         for (row, module) in imports.iter().map(|imported| row_of(imported)) {
@@ -168,6 +170,7 @@ fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
             .to_string()
             .replace('/', "::")
     };
+
     let files: BTreeMap<String, PathBuf> = rust_files(&folder)
         .into_iter()
         .map(|file| (module(&file), file))
@@ -185,6 +188,7 @@ fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
                 .map(|path| format!("{parent}{path}"));
             sibling.or_else(|| line.strip_prefix("use crate::control::").map(str::to_owned))
         });
+
         // The longest name is that of the file, and not that of its folder.
         let file_of = |path: String| {
             files
@@ -195,6 +199,7 @@ fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
         };
         paths.map(file_of).collect()
     };
+
     files
         .iter()
         .map(|(name, file)| (name.clone(), imports(name, file)))
@@ -216,6 +221,7 @@ fn forbidden_imports_are_reported() {
         "use crate::adapters::clock;",
         &["must not use adapters"],
     );
+
     check(
         "src/new.rs",
         "",
@@ -226,6 +232,7 @@ fn forbidden_imports_are_reported() {
         "fn now() -> std::time::Instant {}",
         &["`Instant` in a pure crate"],
     );
+
     check(
         "crates/model/src/time.rs",
         "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";",
@@ -236,6 +243,7 @@ fn forbidden_imports_are_reported() {
         "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }",
         &[],
     );
+
     check(
         "src/driver.rs",
         "use crate::ports::Ledger;\nasync fn run() {}",
@@ -261,6 +269,7 @@ fn violations(name: &str, text: &str) -> Vec<String> {
             .filter(|word| !excepted(word) && contains_word(product, word));
         found.extend(impure.map(|word| format!("`{word}` in a pure crate")));
     }
+
     found
 }
 
@@ -268,6 +277,7 @@ fn layer_violations(name: &str, code: &str) -> Vec<String> {
     let Some((package, file)) = name.split_once("src/") else {
         return Vec::new();
     };
+
     let module = file.split(['/', '.']).next().unwrap();
     let in_package = |(path, layer): &(&'static str, u8)| {
         Some((path.strip_prefix(package)?.strip_prefix("src/")?, *layer))
@@ -279,6 +289,7 @@ fn layer_violations(name: &str, code: &str) -> Vec<String> {
     let Some((_, own)) = layers.iter().find(|(other, _)| *other == module) else {
         return vec!["is in no layer: add it to LAYERS in tests/logic/layers.rs".to_owned()];
     };
+
     let forbidden = layers
         .iter()
         .filter(|(other, layer)| *other != module && own <= layer && uses_module(code, other));

@@ -56,9 +56,11 @@ fn recorded_decisions_give_the_same_result() {
                 assert_eq!(recorded.digest(), record.policy, "{}", file.display());
                 policy = Some(recorded);
             }
+
             let Body::Decided(decision) = &record.body else {
                 continue;
             };
+
             let policy = policy
                 .as_ref()
                 .expect("the policy is recorded before the first decision");
@@ -69,11 +71,13 @@ fn recorded_decisions_give_the_same_result() {
                 file.display(),
                 index + 1
             );
+
             replayed += 1;
             acted += u32::from(matches!(decision.verdict, DecidedAction::Act { .. }));
             kinds.extend(decision.finding.iter().map(|finding| finding.kind));
         }
     }
+
     println!("{replayed} decisions replayed, {acted} of them started a plan; findings: {kinds:?}");
     let wanted = [
         FindingKind::BrokerCrashed,
@@ -98,6 +102,7 @@ fn export_can_be_replayed_unless_it_was_changed() {
             String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
         )
     };
+
     let file = recorded().remove(0);
     let (status, text) = replay(&file);
     assert!(
@@ -112,6 +117,7 @@ fn export_can_be_replayed_unless_it_was_changed() {
             .replace(r#""paused":false"#, r#""paused":true"#),
     )
     .unwrap();
+
     let (status, text) = replay(changed.path());
     assert!(status == Some(2) && text.contains("broken"), "{text}");
 }

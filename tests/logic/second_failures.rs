@@ -44,6 +44,7 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
         "world brokers=3 partitions=3 writes=20\nuntil 4m\n{first} b1\nrun 15s\n{middle}\n\
          run 6s\nexpect all serve\nuntil 320s\nexpect all serve\n"
     );
+
     // A broker that stays silent while it follows the metadata log again looks like one whose disk
     // hangs, so it keeps that name.
     let stays_silent =
@@ -53,6 +54,7 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
     } else {
         names
     };
+
     let mut player = Player::default();
     let mut name = None;
     for command in &commands_of(&text).unwrap() {
@@ -66,6 +68,7 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
             .find_map(|(_, event)| finding_about_b1(event))
             .or(name);
     }
+
     match (player.violation(), player.failures()) {
         (None, []) if name.is_some_and(|kind| names.contains(&kind)) => Ok(()),
         failed => Err(format!("{text}gives {name:?} and {failed:?}")),
@@ -93,6 +96,7 @@ fn each_fault_is_handled_after_each_return() {
             .into_iter()
             .flat_map(move |moment| SECOND_FAULTS.map(|second| (first, moment, second)))
     });
+
     // Only the client port can have a second fault before the first one has ended, and only if it
     // was not the first one's.
     let cases = cases.filter(|(first, moment, (second, _))| {
@@ -103,5 +107,6 @@ fn each_fault_is_handled_after_each_return() {
         .step_by(step)
         .filter_map(|(first, moment, second)| play(first, moment, second).err())
         .collect();
+
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
 }

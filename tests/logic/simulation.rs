@@ -57,6 +57,7 @@ fn failing_run_is_reduced_to_a_failing_scenario() {
     assert!(shrunk.episodes.len() < episodes.len());
     let played = replay(&plan.failing_scenario(&shrunk.episodes, &shrunk.violation))
         .expect("the saved scenario can be parsed");
+
     assert_eq!(
         played.violation.map(|violation| violation.invariant),
         Some(violation.invariant),

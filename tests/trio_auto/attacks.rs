@@ -67,6 +67,7 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
             }
         }
     }
+
     // Gives the attacks time to use up what they can.
     sleep(Duration::from_secs(5)).await;
 
@@ -77,6 +78,7 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
         })
         .await;
     }
+
     // Two restarted nodes need places for their handshakes.
     for id in [1, 2] {
         testbed.trio.kill_node(id).unwrap();
@@ -84,6 +86,7 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
     for id in [1, 2] {
         testbed.trio.start_node(id).unwrap();
     }
+
     testbed.trio.await_leader(PATIENCE).await.unwrap();
     testbed.await_calm().await;
 
@@ -179,6 +182,7 @@ async fn attack_once(
             stream.write_all(request.as_bytes()).await?;
         }
     }
+
     // Waits until the node closes the connection.
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
     Ok(())

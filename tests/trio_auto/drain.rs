@@ -63,6 +63,7 @@ pub(crate) async fn throttles(testbed: &Testbed, topic: &str) -> Vec<String> {
         "follower.replication.throttled.replicas",
     ];
     let mut found = Vec::new();
+
     for broker in testbed.cluster.brokers() {
         let connection = connect(testbed, broker).await;
         for (owner, names) in [
@@ -79,6 +80,7 @@ pub(crate) async fn throttles(testbed: &Testbed, topic: &str) -> Vec<String> {
             );
         }
     }
+
     found
         .into_iter()
         .filter_map(|setting| setting.value)
@@ -111,6 +113,7 @@ async fn start(testbed: &Testbed, node: u8, command: &[&str]) -> String {
         .run_command(node, &["approve", &id])
         .await
         .unwrap();
+
     assert_eq!(approved.exit_code, 0, "{approved:?}");
     id
 }
@@ -171,6 +174,7 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
     let loaded = testbed.load_topic_as_planned(plan).await;
     fill(testbed, &loaded.topic.name).await;
     let (leader, follower) = leader_and_follower(testbed).await;
+
     until("the trio to know the sizes", async || {
         let plan = change(testbed, leader, &["drain", "b1", "--dry-run"])
             .await
@@ -201,6 +205,7 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
             .then_some(())
     })
     .await;
+
     testbed.trio.kill_node(leader).unwrap();
     await_end(testbed, follower, &drain).await;
     println!(
@@ -228,6 +233,7 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
         (partitions_on_victim(testbed, loaded).await > 0).then_some(())
     })
     .await;
+
     // Without a pause, the second batch would follow within milliseconds.
     testbed
         .says(&["pause", "--reason", "between two batches"])
@@ -241,6 +247,7 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
         (usize::try_from(all - left) == Ok(BATCH_PARTITIONS)).then_some(())
     })
     .await;
+
     assert!(
         !throttles(testbed, &loaded.topic.name).await.is_empty(),
         "the copies must be limited"
@@ -251,13 +258,16 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
         (output.exit_code == 0).then_some(())
     })
     .await;
+
     await_end(testbed, follower, &back).await;
     let batches = batches(testbed, loaded, follower, &back).await;
     let dead = NodeId(leader.into());
+
     // If Kafka answers too late, the second batch is sent twice.
     let [(BATCH_PARTITIONS, first), rest @ ..] = batches.as_slice() else {
         panic!("{batches:?}")
     };
+
     assert!(
         *first == dead && !rest.is_empty() && rest.iter().all(|(_, node)| *node != dead),
         "n{leader} must die between the batches: {batches:?}"
@@ -269,6 +279,7 @@ async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
             .then_some(())
     })
     .await;
+
     testbed.trio.start_node(leader).unwrap();
     testbed.await_calm().await;
 }

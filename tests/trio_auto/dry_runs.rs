@@ -46,6 +46,7 @@ impl Forecast {
             (knows_topic && has_log_ends && view.unread_replicas == 0).then_some((view, exit_code))
         })
         .await;
+
         assert_eq!(exit_code, i32::from(view.expected().stops_writes()));
         println!("whatif {question}: {:?}", view.leaders);
         let mut leaders: BTreeMap<_, _> = topic
@@ -60,6 +61,7 @@ impl Forecast {
                 .filter(|id| view.topics[&id.topic] == topic.name);
             leaders.extend(own.map(|id| (id.number, group.with_tanist.map(|broker| broker.0))));
         }
+
         let count =
             |topics: &TopicCounts| topics.get(&topic.name).map_or(0, |count| *count as usize);
         Self {
@@ -103,6 +105,7 @@ impl Forecast {
             .values()
             .filter(|after| after.is_none())
             .count();
+
         assert_eq!(stopped, self.stopped, "{recovery:?}");
     }
 }
@@ -122,6 +125,7 @@ async fn comes_true(testbed: &Testbed, loaded: &LoadedTopic, question: &str, fau
         "whatif {question}: as forecast, {} partitions stop, and the leaders are {:?}",
         forecast.stopped, forecast.leaders
     );
+
     testbed.cluster.heal(&fault).unwrap();
     testbed.undo_all().await;
     testbed
@@ -132,6 +136,7 @@ async fn comes_true(testbed: &Testbed, loaded: &LoadedTopic, question: &str, fau
         .elect_preferred(&before)
         .await
         .unwrap();
+
     testbed.failed_back(loaded).await;
 }
 
@@ -151,6 +156,7 @@ fn across_racks(name: &str) -> TopicPlan {
         [6, 1, 5],
         [6, 4, 5],
     ];
+
     TopicPlan {
         name: name.to_owned(),
         replicas: lists.map(|list| list.map(BrokerId).to_vec()).to_vec(),
@@ -173,6 +179,7 @@ pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &Testbed) {
     ] {
         comes_true(testbed, &loaded, question, fault).await;
     }
+
     testbed.end(loaded).await;
 }
 

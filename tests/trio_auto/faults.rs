@@ -47,6 +47,7 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed
             "n{id}: {records:?}"
         );
     }
+
     testbed.verified().await;
     testbed.cluster.heal(&fault).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
@@ -83,6 +84,7 @@ pub(crate) async fn broker_without_clients_is_replaced(testbed: &Testbed) {
         1,
         "a live broker must not be taken out of the ISR again: {actions:?}"
     );
+
     ongoing.heal(testbed).await;
 }
 
@@ -119,6 +121,7 @@ impl OngoingFault {
         let took = testbed.serves(&loaded, Acks::All, at).await;
         assert!(took < within, "acks=all after {took:?}");
         await_done(testbed, &loaded, 1).await;
+
         Self {
             loaded,
             faults,
@@ -140,6 +143,7 @@ impl OngoingFault {
         testbed
             .await_status(&format!("b1 to be {wanted:?}"), is_wanted)
             .await;
+
         until("a minute to pass", async || {
             let status = testbed
                 .await_status("a status from the leader", |_| true)
@@ -160,6 +164,7 @@ impl OngoingFault {
         for fault in &self.faults {
             testbed.cluster.heal(fault).unwrap();
         }
+
         await_failback(testbed, &self.loaded).await;
         assert_eq!(
             testbed.cluster.broker_epoch(VICTIM).unwrap(),
@@ -171,6 +176,7 @@ impl OngoingFault {
             self.process,
             "the broker was restarted"
         );
+
         testbed.end(self.loaded).await;
     }
 }
@@ -197,6 +203,7 @@ async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
             },
         )
         .await;
+
     println!(
         "{}: n{id} has recorded {}, decided by {} ({:?})",
         loaded.topic.name,

@@ -68,6 +68,7 @@ async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind
             .all(|(broker, kind)| *broker == VICTIM && kinds.contains(kind)),
         "{found:?}"
     );
+
     assert!(
         found.iter().any(|(_, kind)| Some(kind) == kinds.last()),
         "{found:?}"
@@ -79,6 +80,7 @@ async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind
             .iter()
             .any(|broker| *broker != VICTIM && title.contains(&broker.to_string()))
     };
+
     for entry in &records {
         assert!(
             !matches!(&entry.record.body, Body::Alert { alert } if names_other(&alert.title)),
@@ -213,6 +215,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
                 .any(|alert| alert.key == "slow-answers")
         })
         .await;
+
     assert!(
         intents(&testbed.records(1, &loaded).await).is_empty(),
         "the broker still works"
@@ -222,6 +225,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
         .iter()
         .find(|alert| alert.key == "slow-answers")
         .unwrap();
+
     assert!(
         ticket.title.starts_with("requests to b1 take"),
         "{ticket:?}"
@@ -232,6 +236,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
         .split(' ')
         .skip(1)
         .collect();
+
     testbed.says(&command).await;
     let topic = testbed.cluster.topic("slow").await.unwrap();
     assert!(
@@ -241,6 +246,7 @@ pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
             .all(|partition| partition.leader != Some(VICTIM.0)),
         "{topic:?}"
     );
+
     testbed.cluster.heal(&fault).unwrap();
     testbed.says(&["promote", "b1"]).await;
     end(testbed, loaded).await;
@@ -272,6 +278,7 @@ pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
     })
     .await;
     println!("disk: isolated after {:?}", at.elapsed());
+
     has_found(
         testbed,
         &loaded,
@@ -294,6 +301,7 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
         assert_eq!(output.exit_code, exit_code, "{}", output.stdout);
         output.stdout + &output.stderr
     };
+
     assert!(refusal("b1", 1).await.contains("sees no failure of b1"));
     assert!(refusal("b9", 2).await.contains("b9"));
 
@@ -317,6 +325,7 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
         (isolated(testbed) == "earlier\n1\n1\n").then_some(())
     })
     .await;
+
     print!(
         "{}",
         testbed
@@ -326,6 +335,7 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
             .unwrap()
             .stdout
     );
+
     testbed.cluster.heal(&fault).unwrap();
     end(testbed, loaded).await;
 }

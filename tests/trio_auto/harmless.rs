@@ -48,6 +48,7 @@ async fn nothing_was_done(testbed: &Testbed, loaded: LoadedTopic) {
             entry.index, decision.verdict, decision.finding
         );
     }
+
     assert_eq!(isolated(testbed), "");
     testbed.end(loaded).await;
 }
@@ -95,6 +96,7 @@ pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
     for cut in &cuts {
         testbed.cluster.inject(cut).unwrap();
     }
+
     sleep(LASTS / 2).await;
 
     let pause: Fault = "stop b3".parse().unwrap();
@@ -106,6 +108,7 @@ pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
     for cut in &cuts {
         testbed.cluster.heal(cut).unwrap();
     }
+
     nothing_was_done(testbed, loaded).await;
 }
 
@@ -124,6 +127,7 @@ pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
         drop(producers);
         testbed.cluster.delete_topic(&plan.name).await.unwrap();
     }
+
     nothing_was_done(testbed, loaded).await;
 }
 
@@ -143,6 +147,7 @@ pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
         .await_in_sync(&plan.name, PATIENCE)
         .await
         .unwrap();
+
     let moved_load = testbed.load(&topic);
     let admin = testbed.cluster.admin_client().await.unwrap();
     let began = clock::now();
@@ -162,11 +167,13 @@ pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
                 .then_some(())
         })
         .await;
+
         println!(
             "reassigned: all partitions have moved after {:?}",
             began.elapsed()
         );
     }
+
     tokio::task::spawn_blocking(|| moved_load.stop())
         .await
         .unwrap()
@@ -193,6 +200,7 @@ pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
             sleep(Duration::from_millis(run_ms)).await;
         }
     }
+
     nothing_was_done(testbed, loaded).await;
 }
 
@@ -224,5 +232,6 @@ pub(crate) async fn brokers_are_restarted(testbed: &Testbed) {
             .await
             .unwrap();
     }
+
     nothing_was_done(testbed, loaded).await;
 }

@@ -82,6 +82,7 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
         }
     })
     .await;
+
     let failovers = intents(&testbed.records(1, &loaded).await);
     let first = failovers.first().expect("Tanist has made a plan");
     assert!(
@@ -93,6 +94,7 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
         matches!(outcome.steps[0].status, StepStatus::Done { .. }),
         "{outcome:?}"
     );
+
     let took = outcome.verified_after().expect("the failover was verified");
     assert!(
         took < DELAY_MAX,
@@ -126,6 +128,7 @@ async fn freeze_with_request(testbed: &Testbed, name: &str) {
         let stop = Fault::stop(holder);
         let began = testbed.cluster.inject(&stop).unwrap();
         hold(false);
+
         let names_holder = |status: &StatusView| {
             let mut open = status
                 .incidents
@@ -139,12 +142,14 @@ async fn freeze_with_request(testbed: &Testbed, name: &str) {
                 names_holder,
             )
             .await;
+
         tokio::time::sleep_until((began + UNTIL_FENCED).into()).await;
         testbed.cluster.heal(&stop).unwrap();
         await_late_answer(testbed, &loaded).await;
         testbed.cluster.heal(&kill).unwrap();
     })
     .await;
+
     assert_no_repair(testbed, &loaded).await;
     println!("{name}: all replicas kept");
     testbed.end(loaded).await;
@@ -191,6 +196,7 @@ async fn keeps_replicas(testbed: &Testbed, faults: impl Future<Output = ()>) {
         await_replicas(testbed, &before).await;
         testbed.await_calm().await;
     };
+
     tokio::select! {
         () = recovery => {}
         never = watch_replicas(testbed, &before) => match never {},
@@ -213,6 +219,7 @@ async fn watch_replicas(testbed: &Testbed, before: &Replicas) -> Infallible {
             lost.len(),
             began.elapsed()
         );
+
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }

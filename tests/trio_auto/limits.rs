@@ -32,6 +32,7 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
         for fault in &faults {
             testbed.cluster.inject(fault).unwrap();
         }
+
         let targets = &faults[0].targets;
         let since = until("node 2 to report unreachable brokers", async || {
             let status = testbed.status(2).await?;
@@ -44,15 +45,18 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
                 observation
                     .is_some_and(|observation| observation.reachability != Reachability::Reachable)
             };
+
             targets
                 .iter()
                 .all(|target| unreachable(target.to_string()[1..].parse().map(BrokerId).unwrap()))
                 .then(clock::now)
         })
         .await;
+
         if targets.len() > 1 {
             probe_error_is_reported(testbed).await;
         }
+
         until("the time in which Tanist must not act", async || {
             assert!(
                 intents(&testbed.records(1, &loaded).await).is_empty(),
@@ -64,6 +68,7 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
         for fault in &faults {
             testbed.cluster.heal(fault).unwrap();
         }
+
         let healed = clock::now();
         testbed.await_calm().await;
         until("node 2 to read all data again", async || {
@@ -75,12 +80,14 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
             "one-view: node 2 reads all data again after {:?}",
             healed.elapsed()
         );
+
         assert!(
             healed.elapsed() < SEES_AGAIN_WITHIN,
             "{:?}",
             healed.elapsed()
         );
     }
+
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
     assert!(
         topic
@@ -105,6 +112,7 @@ async fn probe_error_is_reported(testbed: &Testbed) {
         .split_whitespace()
         .collect::<Vec<_>>()
         .join(" ");
+
     assert!(
         text.contains("(no answer): check that Kafka is running"),
         "{}",
@@ -124,6 +132,7 @@ pub(crate) async fn warnings_are_reported_without_action(testbed: &Testbed) {
         "warned: alert about the broker without controllers after {:?}",
         at.elapsed()
     );
+
     admin.unregister(VICTIM).await.unwrap();
     let unregistered = clock::now();
     await_alert(testbed, "b1 runs but is not registered with Kafka").await;
@@ -139,6 +148,7 @@ pub(crate) async fn warnings_are_reported_without_action(testbed: &Testbed) {
         .await_in_sync(&loaded.topic.name, PATIENCE)
         .await
         .unwrap();
+
     testbed.await_calm().await;
     let actions = intents(&testbed.records(1, &loaded).await);
     assert!(
@@ -161,6 +171,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
     let loaded = testbed.load_topic("two-dead").await;
     let fault: Fault = "kill b1,b2".parse().unwrap();
     testbed.cluster.inject(&fault).unwrap();
+
     // Without most of the brokers, the nodes soon consider themselves unhealthy and stop voting.
     // The reason stays the same.
     let is_page = |alert: &Notification| {
@@ -171,6 +182,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
                 .iter()
                 .any(|detail| detail.contains("2 brokers are unreachable at once"))
     };
+
     let status = testbed
         .await_status("one page", |status| status.alerts.iter().any(is_page))
         .await;
@@ -179,6 +191,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
         .iter()
         .filter(|alert| alert.level == AlertLevel::Page);
     assert_eq!(pages.count(), 1, "{:?}", status.alerts);
+
     // For some milliseconds, the first dead broker can look like the only one. A plan from that
     // time must stop.
     let actions = intents(&testbed.records(1, &loaded).await);
@@ -190,6 +203,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
     for broker in [BrokerId(1), BrokerId(2)] {
         testbed.cluster.await_ready(broker).await.unwrap();
     }
+
     testbed
         .cluster
         .await_in_sync(&loaded.topic.name, PATIENCE)
@@ -223,6 +237,7 @@ pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &Testbed
         !actions.is_empty(),
         "Tanist must move the leaders of the other topic"
     );
+
     for step in actions.iter().flat_map(|intent| &intent.plan.steps) {
         let mut moved = step
             .action
@@ -235,6 +250,7 @@ pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &Testbed
             "a partition with one replica cannot move: {step:?}"
         );
     }
+
     testbed.end(single_replica).await;
     testbed.end(loaded).await;
 }
@@ -258,6 +274,7 @@ pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {
             .then_some(())
     })
     .await;
+
     println!(
         "new-topic: all partitions have new leaders after {:?}",
         at.elapsed()
@@ -269,6 +286,7 @@ pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {
         .await_in_sync(&topic.name, PATIENCE)
         .await
         .unwrap();
+
     testbed.await_calm().await;
     for controller in testbed.cluster.controller_ids() {
         assert!(
@@ -276,6 +294,7 @@ pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {
             "{controller} has ended"
         );
     }
+
     let partitions = testbed.cluster.topic(&topic.name).await.unwrap().partitions;
     assert!(
         partitions

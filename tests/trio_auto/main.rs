@@ -182,6 +182,7 @@ async fn freezable_cluster(brokers: i32, cases: Cases) -> Option<Arc<Cluster>> {
     if names.is_empty() {
         return None;
     }
+
     match Cluster::start(ClusterOptions {
         brokers,
         disk: DiskKind::Freezable,
@@ -277,6 +278,7 @@ async fn trio_handles_failures_without_losing_records() {
         .await?;
         Some(ongoing)
     };
+
     let (ongoing, failed_with_six) = tokio::join!(unchanged, play_racks());
     failed.extend(failed_with_six);
     let healed = match ongoing {
@@ -286,6 +288,7 @@ async fn trio_handles_failures_without_losing_records() {
     if wanted(name) && healed.is_none() {
         failed.push(name);
     }
+
     testbed.heal_all().await;
     testbed.keep_history("history-auto.ndjson").await;
     assert!(failed.is_empty(), "failed: {failed:?}");
@@ -304,6 +307,7 @@ fn wanted(name: &str) -> bool {
         "late",
         "two-dead",
     ];
+
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

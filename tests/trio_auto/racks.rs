@@ -43,6 +43,7 @@ pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbe
         .iter()
         .filter_map(|broker| broker.rack.clone())
         .collect();
+
     assert_eq!(
         (status.brokers.len(), racks.len()),
         (6, 3),
@@ -72,6 +73,7 @@ pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbe
                     .all(|observation| observation.reachability.is_unreachable())
         })
         .await;
+
     let seen_after = at.elapsed();
     testbed.says(&["resume"]).await;
     let took = testbed.serves(&loaded, Acks::All, at).await;
@@ -127,6 +129,7 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
         took < KILL_WITHIN,
         "two dead brokers in one rack are within the blast radius: {took:?}"
     );
+
     let plans = intents(&testbed.records(1, &loaded).await);
     let replaced: Vec<Vec<BrokerId>> = plans
         .iter()
@@ -138,6 +141,7 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
                 .collect()
         })
         .collect();
+
     assert_eq!(
         replaced,
         [[VICTIM, BrokerId(4)]],
@@ -164,6 +168,7 @@ pub(crate) async fn new_leader_is_in_another_rack(testbed: &Testbed) {
     let at = testbed.cluster.inject(&fault).unwrap();
     testbed.serves(&loaded, Acks::All, at).await;
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
+
     assert!(
         topic
             .partitions

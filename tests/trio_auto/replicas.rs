@@ -95,10 +95,12 @@ pub(crate) async fn await_replicas(testbed: &Testbed, before: &Replicas) {
                 "{} moved, {behind} not in sync, {reassigning} reassigning; {first:?}",
                 moved.len()
             );
+
             if seen != last_seen {
                 println!("{seen}");
                 last_seen = seen;
             }
+
             (moved.is_empty() && behind == 0 && reassigning == 0).then_some(())
         },
     )
@@ -127,6 +129,7 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
             .into_iter()
             .max_by_key(led)
             .unwrap();
+
         let busy = BusyMachine::start();
         let fault = Fault::kill(victim);
         let at = testbed.cluster.inject(&fault).unwrap();
@@ -140,6 +143,7 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
                 .then_some(())
         })
         .await;
+
         println!(
             "many: {victim} crashed with {} leaders, others took over after {:?}",
             led(&victim),
@@ -154,6 +158,7 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
             .await
             .unwrap();
     }
+
     await_replicas(testbed, &before).await;
     testbed.await_calm().await;
     testbed.cluster.delete_topic(&plan.name).await.unwrap();
@@ -181,6 +186,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
                 faults.push(fault);
             }
         }
+
         let node = NODE_IDS[usize::try_from(rng.below(3)).unwrap()];
         let frozen = rng.true_with_permille(500);
         println!(
@@ -194,6 +200,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
             testbed.trio.kill_node(node)
         }
         .unwrap();
+
         tokio::time::sleep(rng.duration_in(FAULT_TIME)).await;
         if frozen {
             testbed.trio.signal(node, Signal::SIGCONT)
@@ -204,6 +211,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
         for fault in &faults {
             testbed.cluster.heal(fault).unwrap();
         }
+
         await_replicas(testbed, &before).await;
         testbed.await_calm().await;
         let limits = throttles(testbed, &loaded.topic.name).await;
@@ -213,6 +221,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
             began.elapsed()
         );
     }
+
     testbed.end(loaded).await;
 }
 
@@ -233,5 +242,6 @@ fn draw_fault(testbed: &Testbed, rng: &mut SimRng) -> Fault {
         format!("kill {controller}"),
         format!("stop {controller}"),
     ];
+
     rng.choose(&faults).unwrap().parse().unwrap()
 }

@@ -28,6 +28,7 @@ pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &Testbed) {
             })
         })
         .await;
+
     testbed
         .await_records(1, &loaded, "an incident about the shutdown", |records| {
             records
@@ -43,6 +44,7 @@ pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &Testbed) {
         .await_in_sync(&loaded.topic.name, PATIENCE)
         .await
         .unwrap();
+
     testbed.await_calm().await;
     let records = testbed.records(1, &loaded).await;
     for entry in &records {
@@ -56,6 +58,7 @@ pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &Testbed) {
             assert!(harmless, "{}: {:?}", entry.index, finding);
         }
     }
+
     assert!(
         intents(&records).is_empty(),
         "Tanist must not act on a controlled shutdown: {records:?}"
@@ -77,6 +80,7 @@ pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed:
             "{output:?}"
         );
     }
+
     let fault = Fault::at(FaultKind::Terminate, VICTIM);
     testbed.cluster.inject(&fault).unwrap();
     testbed.cluster.await_exit(VICTIM).await.unwrap();
@@ -89,6 +93,7 @@ pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed:
             output.stdout
         );
     }
+
     testbed.cluster.heal(&fault).unwrap();
     until("a yes", async || {
         (ask(1, &["restart-check", "b2", "--wait", "10s"])
@@ -98,6 +103,7 @@ pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed:
             .then_some(())
     })
     .await;
+
     let behind = ask(2, &["partitions", "--under-replicated"]).await;
     assert_eq!(behind.stdout, "all replicas are in sync\n");
     testbed.await_calm().await;
@@ -115,6 +121,7 @@ pub(crate) async fn restarted_broker_keeps_its_replicas(testbed: &Testbed) {
         let fault = Fault::kill(VICTIM);
         let at = testbed.cluster.inject(&fault).unwrap();
         testbed.cluster.await_exit(VICTIM).await.unwrap();
+
         // This is not a wait for a condition: a supervisor restarts the broker after this time.
         tokio::time::sleep_until((at + pause).into()).await;
         testbed.cluster.heal(&fault).unwrap();
@@ -125,6 +132,7 @@ pub(crate) async fn restarted_broker_keeps_its_replicas(testbed: &Testbed) {
             old_epoch < new_epoch,
             "{new_epoch:?} must be a new registration"
         );
+
         println!(
             "{}: serves again {:?} after the kill",
             loaded.topic.name,
@@ -135,6 +143,7 @@ pub(crate) async fn restarted_broker_keeps_its_replicas(testbed: &Testbed) {
             .await_in_sync(&loaded.topic.name, PATIENCE)
             .await
             .unwrap();
+
         let is_complete = |partition: &PartitionView| partition.replicas.contains(&VICTIM.0);
         assert!(topic.partitions.iter().all(is_complete), "{topic:?}");
         testbed.await_calm().await;

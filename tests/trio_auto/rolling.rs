@@ -44,6 +44,7 @@ impl<'a> Machines<'a> {
             "2m",
             "--config",
         ]);
+
         tanist
             .arg(self.testbed.trio.config(node).unwrap())
             .stdin(Stdio::null())
@@ -66,6 +67,7 @@ impl<'a> Machines<'a> {
         if self.restarted.contains(&id) {
             return;
         }
+
         self.restarted.push(id);
         let cluster = Arc::clone(&self.testbed.cluster);
         let fault = match cluster.brokers().contains(&BrokerId(id)) {
@@ -75,6 +77,7 @@ impl<'a> Machines<'a> {
                 Fault::at(FaultKind::Terminate, ControllerId(id))
             }
         };
+
         tokio::task::spawn_blocking(move || {
             cluster.inject(&fault).unwrap();
             cluster.heal(&fault).unwrap();
@@ -127,6 +130,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
     let began = clock::now();
     testbed.says(&["demote", "b1"]).await;
     println!("demote: the command has ended after {:?}", began.elapsed());
+
     // Kafka's own rebalance elects the first replica.
     let topic = testbed.cluster.topic("demote").await.unwrap();
     assert!(
@@ -136,6 +140,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
             .all(|partition| partition.replicas.last() == Some(&VICTIM.0)),
         "{topic:?}"
     );
+
     assert!(!leads().await);
     testbed.says(&["promote", "b1"]).await;
     testbed.failed_back(&loaded).await;
@@ -152,6 +157,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
                 .stdout
                 .contains("the command for b1 has failed with exit status 41")
     );
+
     assert!(
         failed
             .stdout
@@ -165,6 +171,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
         .await
         .unwrap()
         .stdout;
+
     assert!(audit_log.contains("command_failed") && !audit_log.contains("exit 4"));
     no_write_failed(testbed, "demote", loaded.load).await;
 }
@@ -195,11 +202,13 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
             replicas: (0..24).map(replicas).collect(),
             settings: Vec::new(),
         };
+
         let load = testbed.load(&six.create_topic(&plan).await.unwrap());
         until("the load to start", async || {
             (load.acknowledged_count() > 100).then_some(())
         })
         .await;
+
         // The producer pauses until each partition of the new topic has accepted a record. The
         // restart is not the reason.
         load.reset_stats();
@@ -207,6 +216,7 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
         let mut machines = Machines::new(&testbed);
         let began = clock::now();
         assert!(machines.serve(machines.call(1, arguments)).await.success());
+
         // Controllers come last, so both runs compare the same six brokers.
         let brokers_took = machines
             .first_controller_at
@@ -217,16 +227,19 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
             machines.restarted,
             began.elapsed()
         );
+
         if arguments == "--all" {
             assert_eq!(
                 (machines.restarted.len(), machines.restarted.last()),
                 (9, Some(&active.0))
             );
         }
+
         let after = six.await_in_sync(topic, PATIENCE).await.unwrap();
         for (partition, replicas) in after.partitions.iter().zip(&plan.replicas) {
             assert_eq!(partition.leader, Some(replicas[0].0), "{after:?}");
         }
+
         no_write_failed(&testbed, topic, load).await;
     }
 }
@@ -264,6 +277,7 @@ async fn restart_goes_on_after_its_call_and_a_node_have_died() {
             .ok()
             .filter(|new| *new != leader)
     };
+
     let other = until("another node to lead", new_leader).await;
     let call_of = async || Some(testbed.status(other).await?.restart?.call);
     let old_call = call_of().await;

@@ -103,6 +103,7 @@ impl Testbed {
                 .eq(planned),
             "{topic:?}"
         );
+
         let led = u32::try_from(
             plan.replicas
                 .iter()
@@ -121,6 +122,7 @@ impl Testbed {
             },
         )
         .await;
+
         let steady = self.load(&topic);
         let since = self.status(1).await.unwrap().audit.index.0;
         until("the load to start", async || {
@@ -162,6 +164,7 @@ impl Testbed {
             recovery.worst(),
             recovery.median()
         );
+
         recovery
             .worst()
             .unwrap_or_else(|| panic!("{}: not recovered: {recovery:?}", loaded.topic.name))
@@ -179,6 +182,7 @@ impl Testbed {
         };
         let before = order(&loaded.topic);
         let began = clock::now();
+
         until("leaders and replicas to be as before", async || {
             let topic = self
                 .cluster
@@ -188,6 +192,7 @@ impl Testbed {
             (order(&topic) == before).then_some(())
         })
         .await;
+
         println!(
             "{}: failed back {:?} after its return",
             loaded.topic.name,
@@ -211,6 +216,7 @@ impl Testbed {
             report.worst_produce_gap(),
             report.worst_consume_gap()
         );
+
         assert!(report.acknowledged.len() > 100, "the load was too small");
         let read = final_read(&self.cluster, name, &report.acknowledged)
             .await
@@ -221,6 +227,7 @@ impl Testbed {
             "{name}: lost acknowledged records:\n{}",
             read.replica_report.join("\n")
         );
+
         self.cluster.delete_topic(name).await.unwrap();
         report
     }
@@ -249,6 +256,7 @@ impl Testbed {
         {
             self.says(&["replay", &incident.to_string()]).await;
         }
+
         println!(
             "{}: {} decisions give the same result again",
             loaded.topic.name,
@@ -294,6 +302,7 @@ impl Testbed {
             (heads.len() == 1).then_some(())
         })
         .await;
+
         for id in NODE_IDS {
             let output = self
                 .trio
@@ -372,6 +381,7 @@ impl Testbed {
             )
             .await
             .unwrap();
+
         let mut answer = output.json().unwrap();
         serde_json::from_value(answer["records"].take())
             .unwrap_or_else(|error| panic!("{error}: {}", output.stdout))
@@ -399,11 +409,14 @@ impl Testbed {
             {
                 self.cluster.heal(&fault).unwrap();
             }
+
             if self.cluster.broker_pid(broker).is_some() {
                 self.cluster.heal(&Fault::stop(broker)).unwrap();
             }
+
             self.cluster.restart(broker).await.unwrap();
         }
+
         self.cluster
             .await_all_brokers_listed(PATIENCE)
             .await
@@ -454,6 +467,7 @@ pub(crate) fn intents(records: &[AuditEntry]) -> Vec<Intent> {
                 .then(|| outcome.clone())
         })
     };
+
     let decided = records.iter().filter_map(|entry| {
         let Body::Decided(decision) = &entry.record.body else {
             return None;
@@ -466,6 +480,7 @@ pub(crate) fn intents(records: &[AuditEntry]) -> Vec<Intent> {
             by: entry.record.written_by,
         })
     });
+
     decided.collect()
 }
 

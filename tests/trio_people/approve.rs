@@ -53,6 +53,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
             "{}",
             role.stdout
         );
+
         // A later decision can replace the plan, because it has better data. Then approve the new
         // plan.
         let plan = until("the approval of the current plan", PATIENCE, async || {
@@ -67,6 +68,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
             (output.exit_code == 0).then_some(plan)
         })
         .await;
+
         let took = testbed.recovered(&topic, fault).await;
         println!("approve: pending after {pending_after:?}, acks=all after {took:?}");
         assert!(took < BEFORE_KAFKA, "{took:?}");
@@ -76,6 +78,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
                 .as_str()
                 .is_some_and(|digest| digest.starts_with(&plan))
         );
+
         let approved = newest(&nodes, 2, "approved").await.unwrap();
         assert_eq!(approved["record"]["body"]["approved"]["by"], user.as_str());
         nodes.run_expecting(1, &["approve", &plan], 1).await;
@@ -90,6 +93,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
             "{}",
             shown.stdout
         );
+
         nodes
             .run_expecting(3, &["plan", "show", &failback, "-o", "json"], 0)
             .await
@@ -99,6 +103,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
         nodes
             .run_expecting(3, &["reject", &failback, "--reason", "after lunch"], 1)
             .await;
+
         // Newer data can replace the plan at any time.
         let failback = until("the rejection of the current plan", PATIENCE, async || {
             let plan = await_pending_approval(&nodes, 2).await;
@@ -108,6 +113,7 @@ fn approved_plan_runs_and_rejected_plan_does_not() {
             (output.exit_code == 0).then_some(plan)
         })
         .await;
+
         let rejected = newest(&nodes, 2, "rejected").await.unwrap();
         assert_eq!(
             rejected["record"]["body"]["rejected"]["reason"],
@@ -147,6 +153,7 @@ fn expired_and_superseded_plans_do_not_run() {
                 reason(entry) == "expired"
             })
             .await;
+
         let expired_after = fault.elapsed();
         println!("pending after {pending_after:?}, expired after {expired_after:?}");
         assert!(
@@ -157,6 +164,7 @@ fn expired_and_superseded_plans_do_not_run() {
             "without Tanist: acks=all after {:?}",
             testbed.recovered(&topic, fault).await
         );
+
         // Until Tanist sees that Kafka has elected, it offers the plan again, and an approval would
         // be valid.
         let superseded = |entry: &Value| reason(entry).get("superseded").is_some();

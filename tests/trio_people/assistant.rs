@@ -27,6 +27,7 @@ pub(crate) async fn suggest(nodes: &TestTrio, id: u8, change: &str) -> Result<St
         ("Similar names: people-", true),
         ("waits for the approval of 1 person", false),
     ];
+
     for (answer, (part, is_error)) in used["answers"].as_array().unwrap().iter().zip(expected) {
         let text = answer["text"].as_str().unwrap();
         assert!(
@@ -34,6 +35,7 @@ pub(crate) async fn suggest(nodes: &TestTrio, id: u8, change: &str) -> Result<St
             "{change}: {part:?} is missing in {answer:#}"
         );
     }
+
     let plan = used["answers"][2]["text"].as_str().unwrap();
     println!("{change}\n{plan}");
     let id = plan
@@ -69,10 +71,12 @@ pub(crate) async fn use_tools(server: &[&str], calls: &Value) -> Result<Value, S
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+
     let mut client = client
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| error.to_string())?;
+
     // Dropping the pipe ends the input. If the client has failed already, its errors say why.
     let _ = client
         .stdin
@@ -85,6 +89,7 @@ pub(crate) async fn use_tools(server: &[&str], calls: &Value) -> Result<Value, S
     if errors.contains("ModuleNotFoundError") {
         return Err("the Python package mcp is missing; run `make setup`".to_owned());
     }
+
     assert!(output.status.success(), "{errors}");
     let used: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(used["tools"].as_array().map(Vec::len), Some(13), "{used:#}");

@@ -25,6 +25,7 @@ async fn fails(trio: &Trio, id: u8, command: &[&str], status: i32, words: &[&str
         output.exit_code,
         text.trim()
     );
+
     assert_eq!(output.exit_code, status, "{command:?}: {text}");
     for word in words {
         assert!(
@@ -32,10 +33,12 @@ async fn fails(trio: &Trio, id: u8, command: &[&str], status: i32, words: &[&str
             "{command:?} does not mention {word:?}: {text}"
         );
     }
+
     assert!(
         !text.contains("panicked") && !text.contains("RUST_BACKTRACE"),
         "{text}"
     );
+
     // Log lines may come first, but the error itself must be one line.
     assert_eq!(
         output
@@ -79,9 +82,11 @@ fn set_format_version(data_dir: &Path, format: u32) {
             .chain_update(key)
             .chain_update(&bytes)
             .finalize();
+
         rows.insert(key, [&bytes[..], &digest[..8]].concat().as_slice())
             .unwrap();
     }
+
     transaction.commit().unwrap();
 }
 
@@ -105,6 +110,7 @@ fn setup_mistakes_give_one_clear_message() {
             &[&file, "failback_aftr", "failback_after"],
         )
         .await;
+
         fails(&trio, 1, &["config", "check", &file], 2, &["failback_aftr"]).await;
         fs::write(config, &good).unwrap();
         edit(config, "mode = \"auto\"", "mode = \"always\"");
@@ -116,6 +122,7 @@ fn setup_mistakes_give_one_clear_message() {
             &["act.mode", "always", "observe"],
         )
         .await;
+
         fs::write(config, &good).unwrap();
 
         // This port has just been closed, so it refuses connections.
@@ -127,6 +134,7 @@ fn setup_mistakes_give_one_clear_message() {
             .lines()
             .find(|line| line.starts_with("kafka.bootstrap.servers"))
             .unwrap();
+
         edit(
             config,
             servers,
@@ -137,6 +145,7 @@ fn setup_mistakes_give_one_clear_message() {
             !trio.data_dir(1).unwrap().exists(),
             "a failed init must not leave a data directory"
         );
+
         fs::write(config, &good).unwrap();
 
         assert_eq!(
@@ -152,6 +161,7 @@ fn setup_mistakes_give_one_clear_message() {
             "node.id = 1\n",
             "node.id = 1\nnode.cluster = \"AAAAAAAAAAAAAAAAAAAAAA\"\n",
         );
+
         fails(
             &trio,
             1,
@@ -164,6 +174,7 @@ fn setup_mistakes_give_one_clear_message() {
             ],
         )
         .await;
+
         fs::write(config, &good).unwrap();
 
         let first = trio.data_dir(1).unwrap().display().to_string();
@@ -189,6 +200,7 @@ fn setup_mistakes_give_one_clear_message() {
             &format!("node.listen = {listen}"),
             &format!("node.listen = {address:?}"),
         );
+
         fails(&trio, 1, &["run"], 2, &[&address, "in use"]).await;
         fs::write(config, &good).unwrap();
         fails(&trio, 1, &["status"], 3, &["sock"]).await;

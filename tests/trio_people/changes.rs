@@ -96,6 +96,7 @@ impl Shown {
             .await
             .unwrap()
             .body;
+
         Self {
             partitions: view
                 .partitions
@@ -132,6 +133,7 @@ async fn change(nodes: &TestTrio, id: u8, command: &[&str]) -> String {
     let output = nodes
         .run_command(id, &[command, &["-o", "json"]].concat())
         .await;
+
     // 4: the change waits for approval.
     assert!(
         [0, 4].contains(&output.exit_code),
@@ -141,12 +143,14 @@ async fn change(nodes: &TestTrio, id: u8, command: &[&str]) -> String {
     );
     let answer = output.json().unwrap()["change"].clone();
     let change = format!("chg-{}", answer["summary"]["id"]);
+
     if answer["summary"]["status"]
         .get("awaiting_approval")
         .is_some()
     {
         nodes.run_expecting(id, &["approve", &change], 0).await;
     }
+
     await_end(nodes, id, &change).await;
     change
 }
@@ -211,8 +215,10 @@ async fn make_all_changes(
             );
             now = Shown::read(testbed, &topic).await;
         }
+
         before.push(now);
     }
+
     Ok(())
 }
 
@@ -272,6 +278,7 @@ fn people_change_topics_while_clients_use_them() {
             "{}",
             preview.stdout
         );
+
         let sentence = format!("set the replicas of {topic} to 2");
         same_sentence_gives_the_same_plan(&nodes, &sentence).await;
         change(&nodes, leader, &["ask", &sentence]).await;
@@ -286,6 +293,7 @@ fn people_change_topics_while_clients_use_them() {
             "{}",
             advice.stdout
         );
+
         change(&nodes, leader, &["change", "replicas", &topic, "3"]).await;
         assert_eq!(
             replicas_and_partitions(testbed, &topic).await,
@@ -317,6 +325,7 @@ fn people_change_topics_while_clients_use_them() {
                 .await
             }
         };
+
         change(&nodes, leader, &["change", "undo", &setting]).await;
         let setting = change(
             &nodes,
@@ -331,6 +340,7 @@ fn people_change_topics_while_clients_use_them() {
             &["change", "setting", "act.failback_after=10m"],
         )
         .await;
+
         until(
             "the new setting on another node",
             CHANGED_WITHIN,
@@ -344,6 +354,7 @@ fn people_change_topics_while_clients_use_them() {
             },
         )
         .await;
+
         let balance = change(&nodes, leader, &["change", "balance", "--leaders"]).await;
         let effect = until(
             "the effect of the new leaders",
@@ -357,6 +368,7 @@ fn people_change_topics_while_clients_use_them() {
             },
         )
         .await;
+
         println!("{effect}");
         assert_eq!(
             (&effect["after"]["refusing_writes"], &effect["worse"]),
@@ -368,6 +380,7 @@ fn people_change_topics_while_clients_use_them() {
                 < effect["before"]["leaders_percent"].as_u64(),
             "{effect}"
         );
+
         let leaders = testbed.cluster.topic(&topic).await.unwrap().partitions;
         assert!(
             leaders
@@ -381,6 +394,7 @@ fn people_change_topics_while_clients_use_them() {
             &["change", "partitions", &topic, "--to", "4"],
         )
         .await;
+
         assert_eq!(
             replicas_and_partitions(testbed, &topic).await,
             (vec![3; 4], 4)
@@ -395,6 +409,7 @@ fn people_change_topics_while_clients_use_them() {
                 4,
             )
             .await;
+
         let id = format!("chg-{}", output.json().unwrap()["change"]["summary"]["id"]);
         nodes.run_expecting(leader, &["approve", &id], 0).await;
         nodes.trio.kill_node(leader).unwrap();
@@ -411,6 +426,7 @@ fn people_change_topics_while_clients_use_them() {
             },
         )
         .await;
+
         assert_eq!(
             replicas_and_partitions(testbed, &topic).await,
             (vec![2; 4], 4)
@@ -438,6 +454,7 @@ fn each_change_works_by_command_sentence_and_assistant() {
         testbed.topic().await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (leader, _) = nodes.await_ready().await;
+
         // While one of the three brokers is drained, Kafka's own topic can have only two replicas
         // too.
         let offsets = ["change", "replicas", "__consumer_offsets", "--internal"];
@@ -447,6 +464,7 @@ fn each_change_works_by_command_sentence_and_assistant() {
                 skip("all changes that AI assistants can suggest", &reason);
             }
         }
+
         change(&nodes, leader, &[&offsets[..], &["3"]].concat()).await;
     });
 }

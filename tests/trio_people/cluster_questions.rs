@@ -31,6 +31,7 @@ fn failed_broker_appears_in_risks_and_events() {
         nodes.run_expecting(follower, &["whatif", "b77"], 2).await;
         let question = format!("which topics stop if {broker} fails?");
         let command = format!("> tanist whatif {broker}");
+
         await_output(
             &nodes,
             follower,
@@ -38,6 +39,7 @@ fn failed_broker_appears_in_risks_and_events() {
             &[&command, "no topic stops"],
         )
         .await;
+
         // The recorder compares the cluster once a second.
         await_output(&nodes, follower, &["events"], &["began to record"]).await;
         let before = Timestamp::from_millisecond(i64::try_from(clock::wall_ms()).unwrap()).unwrap();
@@ -51,6 +53,7 @@ fn failed_broker_appears_in_risks_and_events() {
             &[&lagging, "refuse writes with acks=all"],
         )
         .await;
+
         nodes.run_expecting(follower, &["risks"], 1).await;
         let down = format!("{broker} is down");
         let moved = format!("(before: {broker})");
@@ -62,6 +65,7 @@ fn failed_broker_appears_in_risks_and_events() {
                 0,
             )
             .await;
+
         assert!(
             answer.json().unwrap()["events"]["events"]
                 .as_array()
@@ -85,6 +89,7 @@ fn failed_broker_appears_in_risks_and_events() {
             &[&format!("{broker} is back")],
         )
         .await;
+
         // A node that starts again compares the cluster with what it knew.
         nodes.trio.kill_node(follower).unwrap();
         nodes.trio.start_node(follower).unwrap();

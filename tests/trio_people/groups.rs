@@ -166,6 +166,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
     } else {
         "classic"
     };
+
     config
         .set("enable.auto.commit", "false")
         .set("group.protocol", protocol);
@@ -177,6 +178,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
     let mut running = join();
     let mut read = BTreeMap::new();
     let mut was_planted = false;
+
     every_tick(phase, move |tick, is_planted| {
         let fault = if is_planted { group } else { "" };
         match fault {
@@ -186,6 +188,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
             "consumers-crash" if running.is_none() => running = join(),
             _ => {}
         }
+
         let Some(consumer) = &running else { return };
         if fault == "offsets-are-reset" && !was_planted {
             for own in consumer.assignment().unwrap().elements() {
@@ -194,6 +197,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
                     .unwrap();
             }
         }
+
         was_planted = is_planted;
         let records = match (fault, member) {
             ("member-hangs", 2) => 0,
@@ -211,6 +215,7 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
                 );
             }
         }
+
         if tick.is_multiple_of(if group == "commits-rarely" { 600 } else { 20 }) && !read.is_empty()
         {
             let offsets = TopicPartitionList::from_topic_map(
@@ -252,6 +257,7 @@ async fn prepare_topics(cluster: &Cluster) -> BrokerId {
             .await
             .unwrap();
     };
+
     // The first commit creates `__consumer_offsets`.
     create("first", BrokerId(1)).await;
     commit_as("first", cluster, "first").await;
@@ -264,6 +270,7 @@ async fn prepare_topics(cluster: &Cluster) -> BrokerId {
             .leader
             .unwrap(),
     );
+
     cluster.delete_topic("first").await.unwrap();
     let doomed = cluster
         .brokers()
@@ -286,6 +293,7 @@ async fn prepare_topics(cluster: &Cluster) -> BrokerId {
         )
         .await;
     }
+
     let producer: Writer = config(cluster).create().unwrap();
     (0..=120).rev().for_each(|minutes| {
         send(
@@ -295,6 +303,7 @@ async fn prepare_topics(cluster: &Cluster) -> BrokerId {
             clock::wall_ms() - minutes * 60_000,
         )
     });
+
     producer.flush(PATIENCE).unwrap();
     commit_as("forgotten", cluster, "forgotten").await;
     commit_as("has-old-offsets", cluster, "steady").await;
@@ -314,6 +323,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         for group in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY) {
             (1..=2).for_each(|member| consume(cluster, &clients.0, group, member));
         }
+
         produce(cluster, &clients.0);
         let nodes = TestTrio::open(testbed, options("observe")).await;
         let (_, follower) = nodes.await_ready_without_topic().await;
@@ -336,8 +346,10 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
                     named.insert((group.name.clone(), cause));
                 }
             }
+
             Some((view, named.clone()))
         };
+
         let within = Duration::from_secs(150);
         until("the usual rates", within, async || {
             let (view, _) = look().await?;
@@ -350,6 +362,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         cluster.inject(&Fault::kill(doomed)).unwrap();
         let expected = PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned()));
         let end = clock::now() + within;
+
         let (view, named) = until("all causes", 2 * within, async || {
             look().await.filter(|(_, named)| {
                 expected.iter().all(|one| named.contains(one)) || end < clock::now()
@@ -360,6 +373,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
             "{}",
             nodes.run_expecting(follower, &["groups"], 0).await.stdout
         );
+
         for (group, _) in PLANTED {
             println!(
                 "{}",
@@ -369,6 +383,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
                     .stdout
             );
         }
+
         assert_eq!(named, expected.into());
         let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
         for name in HEALTHY {
@@ -385,6 +400,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
                 "{name}"
             );
         }
+
         for name in ["member-hangs", "member-is-slow"] {
             assert_eq!(
                 group(name)
@@ -398,6 +414,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
                 "app-2"
             );
         }
+
         let lag = group("forgotten").progress.lag.time;
         assert!(
             lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12),
@@ -423,6 +440,7 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
             .then_some(())
         })
         .await;
+
         // The other tests share the cluster.
         drop((clients, transaction));
         for name in PLANTED
@@ -489,6 +507,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
                 .await
                 .unwrap();
         }
+
         let producer: Writer = config(cluster).create().unwrap();
         let write = |topic, partitions: Range<i32>, count| {
             partitions.for_each(|partition| {
@@ -500,6 +519,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
             .into_iter()
             .take(3)
             .for_each(|topic| write(topic, 0..2, 5));
+
         write("emptied", 0..1, 4000);
         write("one-mail", 0..1, 1);
         commit_as("lost", cluster, "emptied").await;
@@ -511,6 +531,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
             .delete_records(&end, &AdminOptions::new())
             .await
             .unwrap();
+
         for (group, topic, committed, ends) in [
             ("shop", "shop-orders", 0..2, false),
             ("shop", "shop-refunds", 0..2, true),
@@ -520,6 +541,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         ] {
             read_and_commit(cluster, &clients.0, group, topic, committed, ends);
         }
+
         let nodes = TestTrio::open(testbed, options("observe")).await;
         let (_, follower) = nodes.await_ready_without_topic().await;
         let says = async |command: &str, words: &str| {
@@ -537,6 +559,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
             })
             .await;
         };
+
         says("groups shop", "shop keeps up").await;
         says("groups sender", "sender keeps up").await;
         says(
@@ -564,6 +587,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
             "Start the consumer of this topic, which has 8 records to read",
         )
         .await;
+
         says("groups sender", "the group has had no members since").await;
         let view = groups(&nodes, follower).await.unwrap();
         assert_ne!(
@@ -581,6 +605,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
             "its offsets went back, to read 5 records of mails again",
         )
         .await;
+
         // The other tests share the cluster.
         drop(clients);
         for name in TOPICS {
@@ -611,6 +636,7 @@ async fn commit_for_many_groups(broker: SocketAddr) {
             exchange(&mut stream, ApiKey::OffsetCommit, 8, &request).await;
         }
     };
+
     join_all((0..).take(CONNECTIONS).map(commit)).await;
 }
 
@@ -636,6 +662,7 @@ async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
             busy += answer.round_trip;
         }
     }
+
     busy
 }
 
@@ -657,6 +684,7 @@ fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
             .create_topic(&TopicPlan::led_by("large", BrokerId(1), partitions, &[]))
             .await
             .unwrap();
+
         commit_as("group-0000", &cluster, "large").await;
         let broker = cluster
             .direct_broker_address(BrokerId(1), Listener::Clients)
@@ -666,6 +694,7 @@ fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
             "the logs of 200,000 partitions: {:?}",
             look_up_200_000_logs(broker).await
         );
+
         let folder = tempfile::tempdir().unwrap();
         let nodes = TestTrio::begin(
             Trio::prepare(&cluster, folder.path(), options("observe")).unwrap(),
@@ -681,6 +710,7 @@ fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
             })
             .await
         };
+
         let first = next(0).await;
         println!("{} groups: {:?}", first.count, first.cost);
         assert_eq!((first.count, first.groups[0].partition_count), (10_000, 20));

@@ -17,6 +17,7 @@ fn model(request: &Value) -> Manner {
     if asked.contains("gzip") {
         return status("500 Internal Server Error", "");
     }
+
     let reply = match asked.contains(RULE) && asked.contains("max.message.bytes") {
         true => {
             json!({"assessment": "2 MB is above 1 MB.", "because": [], "breaks": ["R1"], "verdict": "veto"})
@@ -68,6 +69,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
         )
         .await;
         nodes.run_expecting(leader, &["approve", &rules], 0).await;
+
         let large = [
             "change",
             "config",
@@ -77,6 +79,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
             "for the new PDF export",
         ];
         let preview = [&large[..], &["--dry-run"]].concat();
+
         until(
             "another node to know the rule and the topic",
             PATIENCE,
@@ -90,6 +93,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
             },
         )
         .await;
+
         let objection = [RULE, "2 MB is above 1 MB.", "for the new PDF export"];
         run(
             &nodes,
@@ -99,6 +103,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
             &[&objection[..], &["would wait for a person"]].concat(),
         )
         .await;
+
         let held = run(&nodes, follower, &large, 4, &objection).await;
         nodes.run_expecting(leader, &["approve", &held], 0).await;
         await_end(&nodes, leader, &held).await;
@@ -125,6 +130,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
             &["no broken house rule", &format!("Reason: {sentence:?}")],
         )
         .await;
+
         await_end(&nodes, leader, &fine).await;
         let gzip = ["change", "config", &topic, "compression.type=gzip"];
         run(
@@ -135,6 +141,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
             &["the house rules could not be checked", "HTTP 500"],
         )
         .await;
+
         run(
             &nodes,
             leader,

@@ -25,6 +25,7 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
         let answer = nodes.run_command(id, &["ask", question]).await;
         check(question, &(answer.stdout + &answer.stderr), words);
     }
+
     let config = nodes.trio.config(id).unwrap().display().to_string();
     let calls = json!(
         jobs.iter()
@@ -48,6 +49,7 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
         }
         Err(reason) => skip("the same questions through an assistant", &reason),
     }
+
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n"));
 }
 
@@ -125,6 +127,7 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
         ],
     )
     .await;
+
     for (question, word) in [
         (
             "protect TOPIC against the loss of a zone",
@@ -164,6 +167,7 @@ async fn ask_while_followers_are_cut_off(
             .is_some(),
         "b1 must accept records"
     );
+
     until("the impact in the status", PATIENCE, async || {
         nodes
             .run_command(follower, &["status"])
@@ -173,6 +177,7 @@ async fn ask_while_followers_are_cut_off(
             .then_some(())
     })
     .await;
+
     do_jobs(
         nodes,
         follower,
@@ -195,6 +200,7 @@ async fn ask_while_followers_are_cut_off(
         ],
     )
     .await;
+
     testbed.cluster.heal(&followers_cut_off()).unwrap();
     until("the end of the impact", PATIENCE, async || {
         let text = nodes.run_command(follower, &["status"]).await.stdout;
@@ -216,6 +222,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
             .then_some(())
     })
     .await;
+
     testbed.kill_victim();
     until("the failover and its events", PATIENCE, async || {
         let status = nodes.run_command(follower, &["status"]).await.stdout;
@@ -228,6 +235,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
         .await
         .json()
         .unwrap();
+
     let incident = format!("inc-{}", report["incidents"]["incidents"][0]["id"]);
     do_jobs(
         nodes,

@@ -39,6 +39,7 @@ fn leader_without_peers_does_not_act_and_catches_up_later() {
             took < BEFORE_KAFKA,
             "the other two nodes must act: {took:?}"
         );
+
         let done = nodes.await_record(next, "an outcome", is_done).await;
         assert_ne!(done["record"]["written_by"], cut, "{done:#}");
         assert_eq!(
@@ -62,6 +63,7 @@ fn last_node_does_not_act_and_says_why() {
         for id in NODE_IDS.into_iter().filter(|id| *id != leader) {
             nodes.trio.kill_node(id).unwrap();
         }
+
         let status = await_no_quorum(&nodes, leader).await;
         println!("alone:\n{status}");
         assert!(status.contains("TANIST CANNOT ACT"), "{status}");
@@ -72,6 +74,7 @@ fn last_node_does_not_act_and_says_why() {
         println!("two of three dead: acks=all after {took:?}");
         assert!(took >= BEFORE_KAFKA, "Tanist must not act: {took:?}");
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
+
         assert!(
             before
                 .partitions

@@ -36,10 +36,12 @@ async fn commands_are_answered(nodes: &TestTrio, id: u8) {
             .await
             .json()
             .unwrap();
+
         assert_eq!(answer["version"], 1, "n{id} {command:?}");
         let kind = answer["kind"].as_str().unwrap_or_default().to_owned();
         assert!(answer.get(&kind).is_some(), "n{id} {command:?}: {answer}");
     }
+
     let preview = nodes
         .run_expecting(id, &["change", "create", "payments"], 1)
         .await;
@@ -88,6 +90,7 @@ async fn only_the_original_export_is_valid(nodes: &TestTrio, id: u8) {
     assert!(valid, "{output}");
     println!("second verifier: {output}");
     let lines: Vec<&str> = export.lines().collect();
+
     let joined = |lines: &[&str]| {
         lines
             .iter()
@@ -99,6 +102,7 @@ async fn only_the_original_export_is_valid(nodes: &TestTrio, id: u8) {
     let dropped = joined(&[&lines[..3], &lines[4..]].concat());
     let mut swapped = lines.clone();
     swapped.swap(2, 3);
+
     for (change, export) in [
         ("changed", changed),
         ("dropped", dropped),
@@ -123,6 +127,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
         for id in [leader, follower] {
             commands_are_answered(&nodes, id).await;
         }
+
         let before = testbed.cluster.topic(&topic.name).await.unwrap();
         let fault = testbed.kill_victim();
         let took = testbed.recovered(&topic, fault).await;
@@ -132,6 +137,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
             "leadership moved before Kafka could fence the broker: {took:?}"
         );
         let after = testbed.cluster.topic(&topic.name).await.unwrap();
+
         for (old, new) in before.partitions.iter().zip(&after.partitions) {
             assert_eq!(old.replicas, new.replicas, "partition {}", new.index);
             assert_eq!(
@@ -157,6 +163,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
             let why = nodes
                 .run_expecting(id, &["why", &format!("b{}", VICTIM.0)], 0)
                 .await;
+
             assert!(
                 why.stdout
                     .contains("only observed; mode auto would have needed"),
@@ -169,6 +176,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
                 "n{id}: {}",
                 listed.stdout
             );
+
             let answer = nodes
                 .run_expecting(id, &["why", &format!("{}-0", topic.name), "-o", "json"], 0)
                 .await
@@ -180,6 +188,7 @@ fn observe_mode_answers_all_commands_and_sends_nothing() {
             })
             .await;
         }
+
         only_the_original_export_is_valid(&nodes, follower).await;
     });
 }

@@ -28,6 +28,7 @@ fn paused_trio_acts_only_after_resume() {
                 is_held_by_pause,
             )
             .await;
+
         assert_eq!(nodes.intents(leader).await, 0);
         let held = fault.elapsed();
         nodes.run_expecting(follower, &["resume"], 0).await;
@@ -56,6 +57,7 @@ fn pause_file_on_one_node_pauses_the_trio() {
                 is_held_by_pause,
             )
             .await;
+
         let refused = nodes.run_expecting(leader, &["resume"], 4).await;
         assert!(refused.stdout.contains("PAUSE"), "{}", refused.stdout);
         assert_eq!(nodes.intents(leader).await, 0);
@@ -83,6 +85,7 @@ fn undo_restores_the_recorded_replica_order() {
             "undo: acks=all after {:?}",
             testbed.recovered(&topic, fault).await
         );
+
         let done = nodes.await_record(leader, "an outcome", is_done).await;
         let incident = format!(
             "inc-{}",
@@ -96,6 +99,7 @@ fn undo_restores_the_recorded_replica_order() {
             .await_in_sync(&topic.name, PATIENCE)
             .await
             .unwrap();
+
         let moved = testbed.cluster.topic(&topic.name).await.unwrap();
         assert!(
             moved
@@ -109,6 +113,7 @@ fn undo_restores_the_recorded_replica_order() {
             (output.exit_code == 0).then_some(output)
         })
         .await;
+
         println!("undo {incident}: {}", output.stdout);
         until(
             "the recorded replica order and leaders",

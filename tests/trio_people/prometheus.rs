@@ -53,6 +53,7 @@ impl Prometheus {
              cluster: lab }} }}] }}]\n",
             targets.join(", ")
         );
+
         let file = folder.join("prometheus.yml");
         std::fs::write(&file, config)?;
         let address = std::net::TcpListener::bind("127.0.0.1:0")?
@@ -67,6 +68,7 @@ impl Prometheus {
             .arg(format!("--web.listen-address={address}"))
             .stderr(Stdio::null())
             .spawn()?;
+
         Ok(Self { process, address })
     }
 
@@ -130,6 +132,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
         let (leader, follower) = nodes.await_ready().await;
         let page =
             |id: u8, page: &str| format!("http://{}/{page}", nodes.trio.http_address(id).unwrap());
+
         for id in NODE_IDS {
             until("a ready node", PATIENCE, async || {
                 get(&page(id, "readyz"))
@@ -138,6 +141,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
             })
             .await;
         }
+
         let prometheus = match Prometheus::start(&nodes) {
             Ok(prometheus) => prometheus,
             Err(error) => {
@@ -147,6 +151,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
                 );
             }
         };
+
         prometheus.until("count(tanist_partitions > 0) == 3").await;
         prometheus
             .until("min(tanist_controller_active) == 1 and min(tanist_quorum_nodes) == 3")
@@ -154,6 +159,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
         for query in KAFKA_EXPORTER_QUERIES {
             prometheus.until(query).await;
         }
+
         testbed.kill_victim();
         prometheus
             .until(&format!(
@@ -166,16 +172,19 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
                 "max(tanist_leader_changes_total) > 0 and max(tanist_failover_seconds_count) > 0",
             )
             .await;
+
         prometheus
             .until("ALERTS{alertname=\"KafkaPartitionsUnderReplicated\", cluster=\"lab\"}")
             .await;
         for query in dashboard_queries() {
             prometheus.until(&query).await;
         }
+
         // Without a majority, a node works but is not ready.
         for id in NODE_IDS.into_iter().filter(|id| *id != follower) {
             nodes.trio.kill_node(id).unwrap();
         }
+
         let reason = until("a node that is not ready", PATIENCE, async || {
             get(&page(follower, "readyz"))
                 .await
@@ -185,6 +194,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
             reason.await.1.contains("Tanist has no leader"),
             "n{leader} is dead"
         );
+
         assert_eq!(
             get(&page(follower, "livez")).await,
             Some((200, "live\n".to_owned()))

@@ -43,6 +43,7 @@ async fn replace_certificate(nodes: &TestTrio, lost: u8) {
             0,
         )
         .await;
+
     let text = fs::read_to_string(config).unwrap();
     fs::write(
         config,
@@ -102,6 +103,7 @@ fn wiped_node_can_only_return_under_a_new_id() {
             },
         )
         .await;
+
         println!("before its admission: {waits}");
         // Restart one node after the other, as an operator would, so that a majority of the nodes
         // always has the data.
@@ -109,6 +111,7 @@ fn wiped_node_can_only_return_under_a_new_id() {
             nodes.trio.kill_node(id).unwrap();
             nodes.trio.start_node(id).unwrap();
         }
+
         let learns = until("the new node to be a learner", PATIENCE, async || {
             problems(&nodes, other)
                 .await
@@ -126,6 +129,7 @@ fn wiped_node_can_only_return_under_a_new_id() {
             },
         )
         .await;
+
         nodes.await_same_head(lost, other).await;
         let records = nodes.records(lost).await;
         let has_old_record = records
@@ -147,6 +151,7 @@ fn wiped_node_can_only_return_under_a_new_id() {
             },
         )
         .await;
+
         println!(
             "n{leader} stopped: n{led_by} leads, seen after {:?}",
             stopped.elapsed()

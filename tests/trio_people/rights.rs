@@ -70,6 +70,7 @@ fn missing_rights_are_reported_before_they_are_needed() {
         let trio = Trio::prepare(&cluster, folder.path(), options("auto")).unwrap();
         let nodes = TestTrio::begin(trio, folder).await;
         assert_eq!(allowed(broker).await, ALL);
+
         // The cluster has no topics yet, so two abilities are unknown, but no right is missing.
         println!("{}", nodes.run_expecting(1, &["doctor"], 0).await.stdout);
 

@@ -24,6 +24,7 @@ fn lost_audit_log_is_restored_from_other_nodes() {
                 .await;
             nodes.run_expecting(leader, &["resume"], 0).await;
         }
+
         nodes.await_same_head(follower, leader).await;
         nodes.trio.kill_node(follower).unwrap();
         let audit = nodes.trio.data_dir(follower).unwrap().join("audit");
@@ -35,6 +36,7 @@ fn lost_audit_log_is_restored_from_other_nodes() {
             .run_expecting(leader, &["audit", "export"], 0)
             .await
             .stdout;
+
         let restored = nodes
             .run_expecting(follower, &["audit", "export"], 0)
             .await
@@ -64,6 +66,7 @@ impl Small {
                 String::from_utf8_lossy(&output.stderr).trim()
             ));
         }
+
         Ok(Self {
             mount: at.to_owned(),
             ballast: at.join("ballast"),
@@ -117,6 +120,7 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
             took < BEFORE_KAFKA,
             "the other two nodes must act: {took:?}"
         );
+
         nodes.await_record(1, "an outcome", is_done).await;
         until("the node to report its full disk", PATIENCE, async || {
             let log = nodes.trio.log_tail(3);
@@ -128,6 +132,7 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
         assert!(log.contains("no room left on the disk"), "{log}");
         assert!(!log.contains("panicked"), "{log}");
         small.make_room();
+
         // Do what the message says: make room and start the node again.
         nodes.trio.kill_node(3).unwrap();
         nodes.trio.start_node(3).unwrap();
@@ -170,6 +175,7 @@ fn tanist_reports_a_wrong_cluster_and_decides_nothing() {
             },
         )
         .await;
+
         println!("another cluster: {problem}");
         let before = testbed.cluster.topic(&topic.name).await.unwrap();
         let fault = testbed.freeze_victim();
@@ -183,6 +189,7 @@ fn tanist_reports_a_wrong_cluster_and_decides_nothing() {
                 .zip(&after.partitions)
                 .all(|(old, new)| old.replicas == new.replicas)
         );
+
         let records = nodes.records(leader).await;
         assert!(
             records.iter().all(|entry| verdict(entry).is_none()),

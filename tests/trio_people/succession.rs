@@ -59,6 +59,7 @@ impl InitialState {
             tokio::time::sleep_until((fault + later).into()).await;
             return None;
         }
+
         let intent = until("an intent", PATIENCE, async || {
             self.records(nodes, self.other)
                 .await
@@ -80,12 +81,14 @@ impl InitialState {
                     .then_some(())
             })
             .await;
+
             let moved = fault.elapsed();
             assert!(
                 moved < BEFORE_KAFKA,
                 "Tanist must have moved the leaders, not Kafka: {moved:?}"
             );
         }
+
         Some(intent["record"]["body"]["decided"]["plan_digest"].clone())
     }
 }
@@ -143,6 +146,7 @@ fn closed_once_by(records: &[Value], digest: &Value, next: u8) -> Value {
         1,
         "there must be one outcome for the open plan: {records:#?}"
     );
+
     assert_eq!(
         outcomes[0]["record"]["written_by"], next,
         "{:#}",
@@ -169,6 +173,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
         index,
         topic,
     };
+
     testbed
         .cluster
         .hold_reassignments(NodeId(leader.into()), !matches!(moment, Moment::After(_)));
@@ -184,6 +189,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
             "one plan must be open when the leader dies: {records:#?}"
         );
     }
+
     nodes.trio.set_peer_links(leader, Gate::Open);
     let (took, (next, led_after)) = tokio::join!(
         testbed.recovered(&before.topic, fault),
@@ -197,6 +203,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
             .map(|entry| entry["record"]["written_by"].clone())
             .collect()
     };
+
     println!(
         "n{leader} killed {:?} after the broker ({moment:?}): n{next} leads after {led_after:?}, \
          acks=all after {took:?}, intents by {:?}, outcomes by {:?}",
@@ -208,6 +215,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
         led_after < ANOTHER_LEADS_WITHIN,
         "n{next} leads only after {led_after:?}"
     );
+
     if let Some(digest) = open_plan {
         let end = closed_once_by(&records, &digest, next);
         // The request still waits in the proxy.
@@ -216,10 +224,12 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
             "the request must not reach Kafka: {end}"
         );
     }
+
     moved_once(testbed, &before.topic).await;
     for id in NODE_IDS.into_iter().filter(|id| *id != before.leader) {
         nodes.run_expecting(id, &["audit", "verify"], 0).await;
     }
+
     testbed
         .cluster
         .hold_reassignments(NodeId(leader.into()), false);

@@ -117,6 +117,7 @@ impl TestTrio {
                         .all(|observation| observation["reachability"] == "reachable")
             })
         };
+
         let mut last = Value::Null;
         let end = clock::now() + SETTLED_WITHIN;
         loop {
@@ -135,6 +136,7 @@ impl TestTrio {
                 }
                 last = status;
             }
+
             assert!(clock::now() < end, "the trio is not ready: {last:#}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -172,6 +174,7 @@ impl TestTrio {
                 .stdout;
             panic!("waited {PATIENCE:?} for {awaited}:\n{log}");
         };
+
         record
     }
 

@@ -55,6 +55,7 @@ static TESTBED: LazyLock<Mutex<Testbed>> = LazyLock::new(|| {
         cluster.cluster_id(),
         began.elapsed()
     );
+
     Mutex::new(Testbed {
         runtime,
         cluster,
@@ -111,6 +112,7 @@ impl Testbed {
                 .await
                 .unwrap();
         }
+
         let plan = TopicPlan::led_by(
             &format!("people-{number}"),
             VICTIM,
@@ -126,6 +128,7 @@ impl Testbed {
             records_per_s: RECORDS_PER_S,
         })
         .unwrap();
+
         until("the load to start", PATIENCE, async || {
             (load.acknowledged_count() >= FLOWING).then_some(())
         })
@@ -147,6 +150,7 @@ impl Testbed {
         let Some((topic, load)) = self.take_load() else {
             return;
         };
+
         self.heal().await;
         self.cluster.await_in_sync(&topic, PATIENCE).await.unwrap();
         let report = tokio::task::spawn_blocking(|| load.stop())
@@ -156,6 +160,7 @@ impl Testbed {
         let read = final_read(&self.cluster, &topic, &report.acknowledged)
             .await
             .unwrap();
+
         println!(
             "{topic}: {} acknowledged, {} read, {} lost",
             report.acknowledged.len(),

@@ -25,6 +25,7 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
             .filter(|entry| kind(entry) == "leadership_transferred")
             .collect()
     };
+
     // A node that leads before it has reached a controller may have transferred its leadership at
     // the start.
     let earlier = transfers(other).await.len();
@@ -34,6 +35,7 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
         "{fault}: n{next} leads in place of n{old_leader} after {:?}",
         began.elapsed()
     );
+
     let transfers = transfers(next).await.split_off(earlier);
     assert_eq!(transfers.len(), 1, "{transfers:#?}");
     let transfer = &transfers[0]["record"]["body"]["leadership_transferred"];
@@ -45,6 +47,7 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
         ),
         (&old_leader.into(), &next.into(), &reason.into())
     );
+
     let listed = nodes
         .run_expecting(next, &["audit", "list", "--last", "200"], 0)
         .await

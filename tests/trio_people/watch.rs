@@ -64,6 +64,7 @@ impl Watch {
             "-o",
             "json",
         ]);
+
         let mut process = Process(
             command
                 .env("TMPDIR", temporary)
@@ -76,6 +77,7 @@ impl Watch {
             .next()
             .unwrap()
             .unwrap();
+
         let printed: Json = serde_json::from_str(&line).unwrap();
         let field = |name: &str| printed["watching"][name].as_str().unwrap().to_owned();
         let page = field("address")
@@ -118,6 +120,7 @@ impl Watch {
             .split(';')
             .next()
             .unwrap();
+
         until(words, PATIENCE, async || {
             let page = self
                 .get("/", Some((COOKIE, cookie)))
@@ -165,6 +168,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
                 refused,
                 "{path}"
             );
+
             assert_eq!(
                 watch
                     .get(path, Some((AUTHORIZATION, &bearer)))
@@ -174,6 +178,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
                 "{path}"
             );
         }
+
         assert!(
             !watch
                 .get("/sign-in?token=tanist_x", None)
@@ -192,6 +197,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
             .output()
             .unwrap(),
         );
+
         assert!(refusal.contains("A single node only observes"), "{refusal}");
 
         let groups = || {
@@ -241,6 +247,7 @@ fn dry_runs_need_no_node() {
             );
             text(&output)
         };
+
         let forecast = run(format!("whatif b1 b2 --bootstrap-server {server}"), 1);
         println!("{forecast}");
         assert!(
@@ -265,6 +272,7 @@ fn dry_runs_need_no_node() {
         ] {
             assert!(!content.contains(name), "{name} is in {content}");
         }
+
         let what_if = |question: &str, exit_code| {
             run(
                 format!("whatif {question} --snapshot {}", file.display()),
@@ -310,6 +318,7 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
             ))
             .await
             .unwrap();
+
         // The first ACL for a resource takes all other rights away. The broker itself is anonymous,
         // too.
         let acls = vec![
@@ -323,6 +332,7 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
             cluster.bootstrap(Listener::Tanist(NodeId(1)))[0],
             temporary.path(),
         );
+
         watch.await_page("All 2 partitions are served").await;
         let page = watch.await_page("This needs DescribeConfigs").await;
         assert!(
@@ -355,6 +365,7 @@ fn mistakes_of_a_first_compose_file_are_named() {
             ))
             .await
             .unwrap();
+
         // The broker advertises the address of its proxy.
         let listener = Listener::Tanist(NodeId(1));
         let answering = cluster
@@ -369,6 +380,7 @@ fn mistakes_of_a_first_compose_file_are_named() {
                 .collect::<Vec<_>>()
                 .join(" ")
         };
+
         let doctor = || {
             run(&[
                 "doctor",
@@ -398,6 +410,7 @@ fn mistakes_of_a_first_compose_file_are_named() {
             })
             .await;
         }
+
         let checkup = doctor();
         assert!(
             checkup.contains(setting)
@@ -421,6 +434,7 @@ fn single_node_keeps_its_history_and_is_no_part_of_a_trio() {
              api.socket = \"{dir}/socket\"\nhttp.listen = \"127.0.0.1:0\"\n"
         );
         std::fs::write(&file, format!("{settings}peers = []\n")).unwrap();
+
         let run = |arguments: &[&str]| {
             tanist(arguments)
                 .args(["--config", &file])
@@ -430,6 +444,7 @@ fn single_node_keeps_its_history_and_is_no_part_of_a_trio() {
         let start = || Process(tanist(&["run", "--config", &file]).spawn().unwrap());
         assert!(run(&["node", "init"]).status.success());
         let node = start();
+
         until("a pause", PATIENCE, async || {
             run(&["pause", "--reason", "a test"])
                 .status
@@ -439,6 +454,7 @@ fn single_node_keeps_its_history_and_is_no_part_of_a_trio() {
         .await;
         node.interrupt();
         let node = start();
+
         until("the export", PATIENCE, async || {
             text(&run(&["audit", "export"]))
                 .contains("a test")

@@ -86,6 +86,7 @@ impl Monitor {
             Fact::Topology(_) => self.changes.note(&self.readings),
             _ => {}
         }
+
         if matches!(observation.fact, Fact::Topology(_) | Fact::Offsets(_)) {
             self.stopped.note(&self.readings, observation.at);
         }

@@ -66,6 +66,7 @@ mod tests {
             safe(&[Cluster, Topic], [].into()),
             BTreeSet::from([all(Cluster), all(Topic)])
         );
+
         assert_eq!(safe(&[], [].into()), BTreeSet::new());
         assert_eq!(
             safe(&[Group], [audit()].into()),

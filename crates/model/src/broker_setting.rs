@@ -34,6 +34,7 @@ const fn threads(name: &'static str, effect: &'static str) -> BrokerSetting {
         Danger::None,
         effect,
     );
+
     BrokerSetting {
         setting,
         scope: SettingScope::Threads,

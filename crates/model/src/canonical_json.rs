@@ -98,6 +98,7 @@ pub fn from_canonical_bytes<T: Serialize + DeserializeOwned>(
     if fresh == bytes {
         return Ok(value);
     }
+
     let same = fresh
         .iter()
         .zip(bytes)
@@ -130,6 +131,7 @@ fn check_depth(bytes: &[u8]) -> Result<(), CanonicalError> {
             return Err(CanonicalError::TooDeep);
         }
     }
+
     Ok(())
 }
 
@@ -184,6 +186,7 @@ mod tests {
             ],
             by_broker: BTreeMap::from([(BrokerId(9), 1), (BrokerId(10), u64::MAX)]),
         };
+
         let text = r#"{"actions":["Wait",{"Elect":{"to":3}},{"Fence":2},{"Pair":[1,-1]}],"#
             .to_owned()
             + r#""by_broker":{"10":18446744073709551615,"9":1},"zone":null}"#;
@@ -220,6 +223,7 @@ mod tests {
             to_canonical_bytes(&u128::MAX),
             Err(CanonicalError::Unserializable(_))
         ));
+
         assert!(matches!(
             to_canonical_bytes(&BTreeMap::from([((1, 2), 3)])),
             Err(CanonicalError::Unserializable(_))
@@ -238,6 +242,7 @@ mod tests {
             a: 1,
             rest: BTreeMap::from([("a".to_owned(), 2)]),
         };
+
         assert_eq!(
             to_canonical_bytes(&twice),
             Err(CanonicalError::DuplicateKey)
@@ -257,6 +262,7 @@ mod tests {
             require_canonical("[".repeat(1_000_000).as_bytes()),
             Err(CanonicalError::TooDeep)
         );
+
         let deep = (0..=DEPTH_MAX).fold(Value::Null, |inner, _| json!([inner]));
         assert_eq!(to_canonical_bytes(&deep), Err(CanonicalError::TooDeep));
         // Brackets inside a string do not count.
@@ -283,6 +289,7 @@ mod tests {
                 "{text}: {result:?}"
             );
         }
+
         for text in [
             "1.0",
             "1e3",

@@ -149,12 +149,14 @@ pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) 
             head = fresh;
             continue;
         }
+
         if link.index < wanted {
             return ChainCheck::Broken {
                 at: link.index,
                 tampering: Tampering::Inserted,
             };
         }
+
         // Find out whether the expected record comes later. Only its original bytes match this
         // number and hash.
         let mut later = links;
@@ -166,11 +168,13 @@ pub fn verify(after: ChainHead, links: impl IntoIterator<Item = ChainedRecord>) 
             (false, true) => Tampering::Reordered,
             (false, false) => Tampering::Dropped,
         };
+
         return ChainCheck::Broken {
             at: wanted,
             tampering,
         };
     }
+
     ChainCheck::Intact(head)
 }
 
@@ -215,6 +219,7 @@ pub fn compare_heads(
             records: other.index.0.minus(own.index.0),
         };
     }
+
     let own_hash = match other.index {
         RecordIndex(0) => Some(GENESIS_HASH),
         index if index == own.index => Some(own.hash),

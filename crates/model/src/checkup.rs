@@ -400,6 +400,7 @@ impl Checkup {
             timeout: self.settings.timeout,
             isolate_after: self.settings.isolate_after,
         };
+
         let outlook = |failure: &BrokerFailure| {
             let failure = *failure;
             let wait = Outage::UntilRepaired;
@@ -414,6 +415,7 @@ impl Checkup {
             }
             factors.outlook(failure)
         };
+
         // Without followers, none can be cut off.
         let can_happen = |failure: &&BrokerFailure| {
             !self.lacks_other_replicas || **failure != BrokerFailure::FollowersCutOff
@@ -452,6 +454,7 @@ impl OutageFactors {
         } else {
             [without_tanist; 2]
         };
+
         // New leaders do not free a producer that waits for an answer of a broker that hangs.
         let freed_after = self.isolate_after.map_or(CLIENT_TIMEOUT, |after| {
             CLIENT_TIMEOUT.min(after + RECONNECT_TIME)
@@ -465,6 +468,7 @@ impl OutageFactors {
             }
             _ => acks_all,
         };
+
         Outlook {
             failure,
             acks_all,
@@ -479,12 +483,14 @@ impl OutageFactors {
         let times = CrashOutage::of(self.partitions);
         let kafka_alone = times.kafka_alone(self.session_timeout);
         let [fast, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
+
         // A failed broker blocks writes with acks=all until it has left the ISR.
         let acks_all = if self.has_fast_failover {
             fast
         } else {
             kafka_alone
         };
+
         // Kafka does not wait for Tanist.
         let after = |detection: Duration, time: Duration| (detection + time).min(kafka_alone);
         match failure {
@@ -565,6 +571,7 @@ impl CrashOutage {
             let growth = (ms(above) - ms(below)) * (partitions - below.partitions);
             (ms(below) + growth / (above.partitions - below.partitions) + 50) / 100 * 100
         };
+
         Self::new(
             partitions,
             estimate(|times| times.acks_all_ms),
@@ -632,6 +639,7 @@ mod tests {
             )),
             alone
         );
+
         assert_eq!(
             crash(&checkup(Mode::Observe, &[])),
             outages([600, 400, 10_000]),
@@ -641,6 +649,7 @@ mod tests {
             Ability::RemoveFromIsr,
             Access::Refused("duplicate partition".to_owned()),
         )];
+
         assert_eq!(
             crash(&checkup(Mode::Auto, &refused)),
             outages([10_000, 400, 10_000])
@@ -661,6 +670,7 @@ mod tests {
             };
             crash(&checkup)[0].time().unwrap().as_millis()
         };
+
         assert_eq!(acks_all_ms(FastFailover::Never, KafkaRelease::V4_4), 10_000);
         assert_eq!(acks_all_ms(FastFailover::Tested, KafkaRelease(99)), 10_000);
         assert_eq!(acks_all_ms(FastFailover::Always, KafkaRelease(99)), 600);
@@ -692,6 +702,7 @@ mod tests {
             ("Describe", "the cluster"),
             ("Describe", "all topics"),
         ];
+
         assert_eq!(needed, BTreeSet::from(expected));
     }
 
@@ -729,6 +740,7 @@ mod tests {
             &[(Ability::MoveLeadership, Access::MissingRight)],
         )
         .improvements();
+
         let expected = [
             Improvement::Grant(Ability::MoveLeadership),
             Improvement::SetModeAuto,

@@ -73,6 +73,7 @@ pub fn history() -> Vec<(RecordIndex, Record)> {
             racks: BTreeSet::from([Rack("r1\u{1b}[2J".to_owned()), Rack("r2".to_owned())]),
         },
     ]);
+
     let bodies = [
         (
             0,
@@ -139,6 +140,7 @@ pub fn history() -> Vec<(RecordIndex, Record)> {
             },
         ),
     ];
+
     let records = bodies.into_iter().zip(1..);
     records
         .map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, incident, body)))
@@ -230,6 +232,7 @@ fn unresponsive() -> Finding {
         vote.ballot = Ballot::Unreachable;
         vote.unchanged_for = Duration::from_millis(1_240);
     }
+
     silent.catch_up = CatchUpResult {
         state: MetadataLagState::Lagging(3),
         records_since_unreachable: 2,
@@ -253,6 +256,7 @@ fn snapshot() -> Snapshot {
         topics: BTreeMap::from([(ORDERS, topic("orders")), (PAYMENTS, topic("payments"))]),
         ..Topology::default()
     };
+
     Snapshot {
         taken_at: LogTime(127_041),
         taken_by: NodeId(1),
@@ -316,6 +320,7 @@ pub fn plan() -> Plan {
         one(orders([0, 1, 2]), [3, 2, 1]),
         one(orders([7]), [2, 3, 1]),
     ];
+
     let preconditions = vec![
         Precondition::MovesStillValid,
         Precondition::NotReassigning,
@@ -325,6 +330,7 @@ pub fn plan() -> Plan {
         broker: b(1),
         moves,
     };
+
     let unfit = |id, why| candidate(id, CandidateResult::Ineligible(why));
     Plan {
         parent: None,
@@ -412,6 +418,7 @@ fn outcome() -> Outcome {
         },
         kafka_message: None,
     };
+
     Outcome {
         plan: PLAN,
         steps: vec![done(

@@ -615,6 +615,7 @@ impl RequestBody {
                 }
             },
         };
+
         let within = if self.needs_plan() {
             PLANNING_TIMEOUT
         } else {

@@ -60,6 +60,7 @@ impl PersonSetting {
                         .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
             }),
         };
+
         is_valid.then_some(()).ok_or(match self {
             Self::Role(_) => "none, reader, assistant, operator, approver or admin",
             Self::Token(_) => "the digest of a token, which `tanist people token NAME` creates",
@@ -115,6 +116,7 @@ mod tests {
             assert_eq!(setting.check(valid), Ok(()));
             assert!(setting.check(invalid).is_err());
         }
+
         assert_eq!(PersonSetting::from_name("api.roles."), None);
         assert_eq!(PersonSetting::from_name("api.roles.anonymous\u{7f}"), None);
         assert_eq!(PersonSetting::from_name("act.mode"), None);

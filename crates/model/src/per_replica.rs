@@ -132,6 +132,7 @@ impl<T: Copy> Extend<(PartitionId, BrokerId, T)> for PerReplica<T> {
                 .or_insert_with(present)
                 .insert(partition, value);
         }
+
         self.0.extend(
             changed
                 .into_iter()
@@ -179,6 +180,7 @@ mod tests {
             serde_json::from_str::<PerReplica<u64>>(&text).unwrap(),
             values
         );
+
         assert_eq!(
             values.replica_values(id(0)).collect::<Vec<_>>(),
             [(BrokerId(2), 5), (BrokerId(3), 7)]

@@ -46,6 +46,7 @@ impl<C> Places<C> {
         if self.machines.values().map(VecDeque::len).sum::<usize>() <= self.all_max {
             return None;
         }
+
         let size_and_age = |connections: &&mut VecDeque<(u64, C)>| {
             (
                 connections.len(),
@@ -85,6 +86,7 @@ mod tests {
             Some(1),
             "it has three places at most"
         );
+
         assert_eq!(
             (add("2001:db8::1", 5), add("2001:db8::2", 6)),
             (None, Some(2))

@@ -68,6 +68,7 @@ impl<'a> Setting<'a> {
                 }
             }
         };
+
         Self {
             name,
             help,
@@ -353,6 +354,7 @@ mod tests {
                 Ok(Permille(permille))
             );
         }
+
         assert_eq!(Permille::from_file(Json::from(3)), Ok(Permille(3000)));
         for wrong in ["1.0005", "-1", "\"1.5\"", "true", "1e30"] {
             assert!(
@@ -375,6 +377,7 @@ mod tests {
                 (text.into(), Ok(Bytes(bytes)))
             );
         }
+
         assert_eq!(Bytes::from_file(50_000_000.into()), Ok(Bytes(50_000_000)));
         for wrong in [Json::from("50 apples"), Json::from(-1), Json::from("-1MB")] {
             assert!(Bytes::from_file(wrong.clone()).is_err(), "{wrong}");
@@ -394,6 +397,7 @@ mod tests {
                 (text.into(), Ok(span))
             );
         }
+
         assert!(Duration::from_file("1500us".into()).is_err());
         assert!(Duration::from_file(250.into()).is_err());
     }

@@ -235,6 +235,7 @@ impl KafkaSetting {
                     .map(|word| (*word).to_owned())
             }
         };
+
         value.ok_or_else(|| self.allowed())
     }
 
@@ -314,6 +315,7 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
         ("tb", 1_000_000_000_000),
         ("b", 1),
     ];
+
     let text = text.to_lowercase();
     let (number, unit) = UNITS
         .iter()
@@ -359,6 +361,7 @@ mod tests {
             ("min.cleanable.dirty.ratio", "1.1", None),
             ("min.cleanable.dirty.ratio", "0.", None),
         ];
+
         for (name, text, value) in cases {
             assert_eq!(
                 topic_setting(name).unwrap().parse(text).ok().as_deref(),
@@ -427,6 +430,7 @@ mod tests {
                 Some(Harm::RefusedTimestamps),
             ),
         ];
+
         for (name, from, to, harm) in cases {
             assert_eq!(
                 topic_setting(name).unwrap().harm(from, to),

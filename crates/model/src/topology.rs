@@ -237,6 +237,7 @@ impl Topology {
                 .filter_map(|id| Some((id, self.partitions.get(id)?)))
                 .for_each(|(id, found)| take(id, found));
         }
+
         hosted
     }
 }
@@ -296,6 +297,7 @@ impl FromIterator<PartitionId> for PartitionSet {
         if !sorted.is_sorted() {
             sorted.sort_unstable();
         }
+
         let mut ranges: Vec<(TopicId, PartitionRange)> = Vec::with_capacity(sorted.len());
         for PartitionId { topic, number } in sorted {
             match ranges.last_mut() {
@@ -307,6 +309,7 @@ impl FromIterator<PartitionId> for PartitionSet {
                 Some(_) | None => ranges.push((topic, PartitionRange(number, number))),
             }
         }
+
         ranges.shrink_to_fit();
         Self(ranges)
     }
@@ -386,6 +389,7 @@ mod tests {
             serde_json::to_string(&set).unwrap(),
             format!("{{\"{topic}\":[[0,2],[5,6],[9,9]]}}")
         );
+
         assert_eq!(
             set.iter().map(|p| p.number).collect::<Vec<_>>(),
             [0, 1, 2, 5, 6, 9]
@@ -409,6 +413,7 @@ mod tests {
                 })
                 .collect()
         };
+
         let sets = [
             set(&[]),
             set(&[(1, 0)]),
@@ -440,6 +445,7 @@ mod tests {
             elr: BTreeSet::new(),
             reassigning: false,
         };
+
         let partitions = [
             (id(0), list(&[2, 1])),
             (id(1), list(&[3])),
@@ -449,6 +455,7 @@ mod tests {
             partitions: partitions.into_iter().collect(),
             ..Topology::default()
         };
+
         let hosted = |only: &[PartitionId]| {
             format!(
                 "{:?}",
@@ -460,6 +467,7 @@ mod tests {
             (BrokerId(2), vec![id(0)]),
             (BrokerId(3), vec![id(1), id(2)]),
         ]);
+
         assert_eq!(hosted(&[]), format!("{all:?}"));
         let named = BTreeMap::from([(BrokerId(1), vec![id(2)]), (BrokerId(3), vec![id(2)])]);
         assert_eq!(

@@ -72,6 +72,7 @@ pub fn what_if(question: WhatIf) -> Text {
         (question.fault != BrokerFailure::Crash)
             .then(|| format!("--fault {}", question.fault.word())),
     );
+
     words.extend(question.details.then(|| "--details".to_owned()));
     words.extend(question.review.then(|| "--review".to_owned()));
     tanist(&words.join(" "), RequestBody::WhatIf(question))
@@ -94,6 +95,7 @@ pub fn partitions(problem: Option<PartitionProblem>) -> Text {
     let page = PartitionPage::Worst {
         limit: LISTED_PARTITIONS,
     };
+
     tanist(
         &format!("partitions{option}"),
         RequestBody::Partitions(PartitionQuery {
@@ -464,6 +466,7 @@ mod tests {
                 change: ChangeId(incident),
             },
         ];
+
         let mut all = Text::from_iter([
             why(incident),
             undo(incident),
@@ -476,6 +479,7 @@ mod tests {
             group("billing"),
             show_change(ChangeId(incident)),
         ]);
+
         all.extend(changes.iter().map(change));
         let bytes = all
             .actions()

@@ -91,6 +91,7 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
             context.names.groups.contains(token) && !context.names.topics.contains(token);
         readings.extend(is_group.then_some(Reading::Group(at)));
     }
+
     readings.extend([Kind::Topic, Kind::Broker, Kind::Change].map(Reading::It));
     let read = |reading| items(&tokens, reading, memory, context);
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
@@ -102,6 +103,7 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     if let Some((meaning, items)) = known {
         return Interpretation::of(meaning, focus(items, context.focus));
     }
+
     readings.push(read(Reading::Corrected));
     let guesses = readings.iter().map(|items| (memory.similar(items), items));
     // Of equally good ones, the first counts.
@@ -112,9 +114,11 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
             best
         }
     });
+
     let Some((mut guesses, whole)) = best else {
         return Interpretation::of(Meaning::NotUnderstood, context.focus.clone());
     };
+
     // People often tell their situation before or after their wish. It may name what the wish is
     // about.
     for clause in clauses(sentence.text()) {
@@ -134,14 +138,17 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
             similarity: guess.similarity * 3 / 4,
             ..guess
         };
+
         guesses.extend(memory.similar(&clause).into_iter().map(weaker));
     }
+
     guesses.retain(|guess| mood != Mood::Question || !guess.is_change);
     if mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
         guesses
             .iter_mut()
             .for_each(|guess| guess.meaning.preview_only());
     }
+
     guessed(&best_first(guesses), mood, focus(whole, context.focus))
 }
 
@@ -174,6 +181,7 @@ fn mood(sentence: &Sentence, words: &[String]) -> Mood {
             .array_windows()
             .any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
     };
+
     // "What's" and "why'd" count, too.
     let first = words
         .iter()
@@ -206,15 +214,18 @@ fn exact_meaning(memory: &Memory, items: &[Item], mood: Mood) -> Option<Meaning>
             as_preview(words)
         }))
     };
+
     if let Some(run) = &entry.run {
         return command(run).map(Meaning::Command);
     }
+
     if let Some(text) = &entry.say {
         return Some(Meaning::Unclear(Clarification {
             text: filled(text)?,
             choices: Vec::new(),
         }));
     }
+
     let choices = entry.choose.iter().filter_map(command).collect();
     Some(Meaning::Unclear(Clarification {
         text: entry.text.clone(),
@@ -228,6 +239,7 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
     let Some((first, rest)) = guesses.split_first() else {
         return Interpretation::of(Meaning::NotUnderstood, focus);
     };
+
     if let GuessedMeaning::Command(best) = &first.meaning
         && (mood != Mood::Order || first.similarity >= CLEAR_SIMILARITY)
         && !requests_change(best)
@@ -246,6 +258,7 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
             focus,
         };
     }
+
     let mut text = String::new();
     let mut choices = Vec::new();
     for guess in guesses.iter().take(CHOICES_MAX) {
@@ -255,6 +268,7 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
             GuessedMeaning::Explanation(_) => {}
         }
     }
+
     text += if choices.is_empty() {
         ""
     } else {
@@ -294,6 +308,7 @@ fn focus(items: &[Item], before: &Focus) -> Focus {
             _ => {}
         }
     }
+
     if focus.topic.is_none() && focus.broker.is_none() {
         before.clone()
     } else {

@@ -160,6 +160,7 @@ impl Text {
             let Part::Words(words) = part else {
                 return None;
             };
+
             let splits = separators
                 .iter()
                 .filter_map(|separator| words.split_once(separator));
@@ -195,6 +196,7 @@ impl Text {
                 offset += part.plain().len();
             }
         }
+
         (texts.iter().map(Self::plain).collect(), actions)
     }
 
@@ -217,8 +219,10 @@ impl Text {
                     done = offset + action.command.len();
                 }
             }
+
             text + line.get(done..).unwrap_or_default()
         };
+
         lines.into_iter().enumerate().map(read).collect()
     }
 }
@@ -303,6 +307,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             ["tanist status"]
         );
+
         assert_eq!(
             text.unquoted_parts().last(),
             Some(&Part::Words(".".to_owned()))

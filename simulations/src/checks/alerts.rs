@@ -51,13 +51,16 @@ impl Checks {
                 .excused_repetition
                 .clone_from(&scene.inbox.repeated);
         }
+
         if scene.inbox.repeated == self.alerts.excused_repetition {
             return Ok(());
         }
+
         let repeated = scene.inbox.repeated.as_ref();
         let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else {
             return Ok(());
         };
+
         scene.fail(
             "L8",
             None,
@@ -71,6 +74,7 @@ impl Checks {
         let Some((key, _)) = &scene.inbox.repeated else {
             return false;
         };
+
         let page = scene
             .inbox
             .active()
@@ -104,6 +108,7 @@ impl Checks {
             if truth.leader(id).is_none() && !is_planned() {
                 offline.insert(id, alerts.offline_since.get(&id).copied().unwrap_or(now));
             }
+
             let has_too_few = truth
                 .isr(id)
                 .zip(truth.min_isr(id))
@@ -115,11 +120,13 @@ impl Checks {
                 );
             }
         }
+
         alerts.offline_since = offline;
         alerts.under_min_isr_since = under_min_isr;
         if alerts.offline_since.is_empty() && alerts.under_min_isr_since.is_empty() {
             return Ok(());
         }
+
         self.count_check("L7");
         // A node must have run for as long to know about it.
         let trio_since = scene.fault_history.trio_changed_at;
@@ -130,6 +137,7 @@ impl Checks {
             .offline_since
             .iter()
             .find(|(_, since)| is_late(since, OFFLINE_MAX));
+
         let late = late.or_else(|| {
             alerts
                 .under_min_isr_since
@@ -141,9 +149,11 @@ impl Checks {
             .inbox
             .active()
             .any(|alert| alert.level == AlertLevel::Page);
+
         let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else {
             return Ok(());
         };
+
         let what = format!(
             "{partition} has not worked for {:?}, and no alert has the level page",
             now.since(*since)
@@ -162,15 +172,18 @@ impl Checks {
             self.alerts.healthy_since = None;
             return Ok(());
         };
+
         if !self.is_all_healthy(scene) {
             self.alerts.healthy_since = None;
             return Ok(());
         }
+
         self.count_check("L8");
         let since = *self.alerts.healthy_since.get_or_insert(scene.now);
         if scene.now.since(since) <= ALERT_LEFT_MAX {
             return Ok(());
         }
+
         scene.fail(
             "L8",
             None,

@@ -34,6 +34,7 @@ impl Checks {
         if !first {
             return Ok(());
         }
+
         self.check_chain(scene, kept)?;
         self.check_log_time(scene, &kept.record)?;
         self.on_finding(scene, &kept.record);
@@ -44,6 +45,7 @@ impl Checks {
             // left.
             self.check_replicated_state(scene, &scene.node_ids())?;
         }
+
         match &kept.record.body {
             Body::PolicyChanged { settings } => {
                 self.on_policy(&kept.record, settings);
@@ -96,6 +98,7 @@ impl Checks {
             let what = format!("log time advanced by {elapsed:?} in {passed:?}");
             scene.fail("12", Some(record.written_by), what)?;
         }
+
         let newest = self.newest_at.max(record.at);
         let before = std::mem::replace(&mut self.newest_at, newest);
         if record.at < before {
@@ -105,6 +108,7 @@ impl Checks {
                 format!("log time goes back from {before} to {}", record.at),
             );
         }
+
         Ok(())
     }
 
@@ -150,9 +154,11 @@ impl Checks {
                 else {
                     return;
                 };
+
                 if plan.isolated_broker().is_some() {
                     return;
                 }
+
                 for (broker, _) in plan.failed_brokers() {
                     let newest = self
                         .incident_faults
@@ -198,6 +204,7 @@ impl Checks {
                 format!("{} has an outcome but no intent", outcome.plan.short()),
             );
         };
+
         let reported_steps: BTreeSet<u16> =
             outcome.steps.iter().map(|result| result.step).collect();
         if plan
@@ -214,6 +221,7 @@ impl Checks {
                 ),
             )?;
         }
+
         // A leader that takes over another leader's plan reads the state back first and has no
         // timeline.
         let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
@@ -223,6 +231,7 @@ impl Checks {
                 FailoverStage::Verified | FailoverStage::VerifiedByOne
             )
         });
+
         // Kafka's metadata does not show what `isolate.command` has done.
         if own
             && outcome.status == OutcomeStatus::Done
@@ -235,6 +244,7 @@ impl Checks {
             );
             scene.fail("14", node, what)?;
         }
+
         if let Origin::Change { change, .. } = &plan.origin
             && let Some(change) = self.changes.get(change)
             && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
@@ -242,6 +252,7 @@ impl Checks {
             self.pending_undos
                 .retain(|id, _| !change.reduced.contains(id));
         }
+
         let gives_back = match &plan.origin {
             Origin::Failback { .. } => true,
             // Tanist's own undo cancels a removal, or takes a failback back. The original order is
@@ -258,6 +269,7 @@ impl Checks {
                 self.pending_undos.remove(&id);
             }
         }
+
         Ok(())
     }
 
@@ -280,6 +292,7 @@ impl Checks {
                 return scene.fail("10", Some(*id), what);
             }
         }
+
         Ok(())
     }
 
@@ -291,6 +304,7 @@ impl Checks {
         if let Some(digest) = lost {
             return Some(format!("the intent {} is forgotten", digest.short()));
         }
+
         let runs = |(_, until): &(&BrokerId, &LogTime)| state.last_record_at < **until;
         let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| {
             state
@@ -301,6 +315,7 @@ impl Checks {
         if let Some((broker, _)) = missing {
             return Some(format!("the cool-down of {broker} is forgotten"));
         }
+
         let forgotten = self
             .pending_undos
             .keys()

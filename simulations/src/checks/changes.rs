@@ -52,6 +52,7 @@ impl Checks {
                     .replica_changes()
                     .filter(|moved| !has_same_brokers(&moved.from, &moved.to));
                 let moved = moved.cloned().collect();
+
                 let change = RequestedChange {
                     request,
                     approvals_needed,
@@ -114,6 +115,7 @@ impl Checks {
             }
             _ => None,
         };
+
         lost.map_or(Ok(()), |what| scene.fail("S9", Some(node), what))
     }
 
@@ -135,6 +137,7 @@ impl Checks {
                 .map(|(_, plan)| plan)
                 .filter(|plan| matches!(plan.origin, Origin::Change { .. }))
         };
+
         let is_wanted = |id: &PartitionId, broker: &BrokerId| {
             let removes = |step: &ChangeStep| match step {
                 ChangeStep::Reassign { partitions } => partitions
@@ -147,6 +150,7 @@ impl Checks {
                 || steps()
                     .any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
         };
+
         let unwanted: Vec<&RemovedReplica> = new
             .iter()
             .filter(|it| !is_wanted(&it.partition, &it.broker))
@@ -178,6 +182,7 @@ impl Checks {
         if replicas == initial {
             return true;
         }
+
         let plans = self.plans.values().map(|(_, plan)| plan);
         let mut wanted = vec![initial];
         let mut was_cancelled = false;
@@ -202,6 +207,7 @@ impl Checks {
                 }
             }
         }
+
         wanted.iter().any(|wanted| {
             *wanted == replicas || was_cancelled && has_same_brokers(wanted, replicas)
         })
@@ -219,6 +225,7 @@ impl Checks {
                 format!("{id} still runs after {} steps", change.steps_done),
             );
         }
+
         let truth = scene.kafka.truth();
         // Changes restore the throttles that somebody else has set.
         let foreign = || {
@@ -231,6 +238,7 @@ impl Checks {
             name.contains(".throttled.")
                 && !foreign().any(|setting| setting.owner == *owner && setting.name == *name)
         };
+
         let (owner, name) = truth.changed_settings().find(is_left)?;
         scene.violation(
             "L9",
@@ -249,6 +257,7 @@ fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
     let Some(State { incidents, .. }) = scene.state_of(node) else {
         return false;
     };
+
     let has_failed = |broker: &BrokerId| {
         !truth.is_operational(*broker)
             && incidents
@@ -259,5 +268,6 @@ fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
         .isr
         .iter()
         .partition(|broker| partition.adding.contains(broker));
+
     new.iter().any(|broker| truth.is_operational(*broker)) && old.iter().all(has_failed)
 }

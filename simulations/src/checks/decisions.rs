@@ -42,6 +42,7 @@ impl Checks {
             self.failure_reports
                 .insert((node, *broker, None), scene.now);
         }
+
         for (broker, observation) in &report.report.brokers {
             self.failure_reports.extend(
                 observation
@@ -124,6 +125,7 @@ impl Checks {
         let DecidedAction::Act { .. } = decision.verdict else {
             return self.check_replay(scene, record, decision);
         };
+
         let node = Some(record.written_by);
         self.count_check("14");
         let (Some(plan), Some(_), Some(_)) =
@@ -135,6 +137,7 @@ impl Checks {
                 "a change to Kafka without a plan or an incident".to_owned(),
             );
         };
+
         if decision.snapshot.reports.is_empty() || decision.review.is_none() {
             scene.fail(
                 "14",
@@ -142,6 +145,7 @@ impl Checks {
                 "a change to Kafka without evidence or without a review outcome".to_owned(),
             )?;
         }
+
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
         for (broker, kind) in plan.failed_brokers() {
@@ -155,6 +159,7 @@ impl Checks {
             )?;
             self.check_blast_radius(scene, record.written_by, &decision.snapshot)?;
         }
+
         self.check_replay(scene, record, decision)
     }
 
@@ -173,6 +178,7 @@ impl Checks {
                 "the decision uses a policy that was never recorded".to_owned(),
             );
         };
+
         match replay(decision, policy) {
             ReplayResult::Same => Ok(()),
             ReplayResult::Differs { what } => scene.fail(
@@ -220,6 +226,7 @@ impl Checks {
                 format!("acts although the guard answered {:?}", decision.ruling),
             )?;
         }
+
         self.count_check("S6");
         if let Origin::Change { change, .. } = &plan.origin {
             let known = self.changes.get(change);
@@ -234,6 +241,7 @@ impl Checks {
                 )?;
             }
         }
+
         let digest = decision.plan_digest.unwrap_or_default();
         let have = self.approvals.get(&digest).map_or(0, BTreeSet::len);
         let asked_for = matches!(
@@ -251,6 +259,7 @@ impl Checks {
             }) => usize::from(*people) <= have,
             Some(GuardRuling::Held(_)) | None => true,
         };
+
         if !allowed {
             let what = format!(
                 "{} runs with {have} approval(s), ruling {:?}",
@@ -259,6 +268,7 @@ impl Checks {
             );
             scene.fail("S6", node, what)?;
         }
+
         self.count_check("4");
         let not_given = |verdict| {
             let says = |outcome: &review::ReviewAnswer| matches!(outcome, review::ReviewAnswer::Valid(said) if said.verdict == verdict);
@@ -277,6 +287,7 @@ impl Checks {
                         "a plan that belongs to no change skips its review".to_owned(),
                     );
                 };
+
                 let is_approved = self
                     .changes
                     .get(&change)
@@ -297,6 +308,7 @@ impl Checks {
             }
             Some(ReviewOutcome::Proceed(_)) | None => false,
         };
+
         if invalid {
             scene.fail(
                 "4",
@@ -304,6 +316,7 @@ impl Checks {
                 format!("acts on a review that was not given: {:?}", decision.review),
             )?;
         }
+
         self.check_pause_and_topology_age(scene, record, &decision.snapshot)
     }
 
@@ -322,10 +335,12 @@ impl Checks {
                 "an intent is decided while automation is paused".to_owned(),
             )?;
         }
+
         if snapshot.topology_age > scene.policy.limits.topology_age_max {
             let what = format!("acts on a topology that is {:?} old", snapshot.topology_age);
             scene.fail("S4", node, what)?;
         }
+
         Ok(())
     }
 
@@ -346,6 +361,7 @@ impl Checks {
                 format!("acts on {broker} with {votes} recent vote(s) for its failure"),
             )?;
         }
+
         if self.is_in_maintenance(broker, snapshot.taken_at) {
             scene.fail(
                 "S4",
@@ -353,6 +369,7 @@ impl Checks {
                 format!("acts on {broker}, which is in maintenance"),
             )?;
         }
+
         // If all nodes have been healthy for long enough, each vote must match a report that its
         // node really sent.
         if scene.machines.values().all(super::Machine::is_healthy)
@@ -372,6 +389,7 @@ impl Checks {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -403,6 +421,7 @@ impl Checks {
             .brokers
             .keys()
             .filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
+
         // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead
         // nothing any more.
         let gone = |id: &BrokerId| {
@@ -421,6 +440,7 @@ impl Checks {
                     .loads
                     .get(id)
                     .is_some_and(|load| load.partitions_led == 0);
+
             (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
                 && observations
                     .filter(|observation| observation.reachability.is_unreachable())
@@ -428,6 +448,7 @@ impl Checks {
                     .count()
                     >= 2
         };
+
         let unreachable: Vec<_> = ids
             .filter(|id| failure_votes(scene, snapshot, **id, None) >= 2 && !gone(id))
             .collect();
@@ -438,6 +459,7 @@ impl Checks {
                 .get(id)
                 .map(|known| known.rack.clone())
         };
+
         let racks: BTreeSet<_> = unreachable.iter().map(rack).collect();
         // A whole rack may have slightly more brokers than the share allows.
         let limit = if racks.len() == 1 {
@@ -452,6 +474,7 @@ impl Checks {
                 format!("acts while {} brokers are unreachable", unreachable.len()),
             );
         }
+
         Ok(())
     }
 
@@ -472,15 +495,18 @@ impl Checks {
             .get(&node)
             .map(|machine| machine.clock.wall_ms(now))
             .unwrap_or_default();
+
         if Duration::from_millis(wall_ms.saturating_sub(record.wall_ms)) > COMMIT_TIME_MAX {
             return Ok(());
         }
+
         let is_healthy = faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX)
             || faults.had_only_blip(broker, now, AFTEREFFECTS_MAX);
         if is_healthy && scene.kafka.truth().is_operational(broker) {
             let what = format!("acts on {broker}, which has been healthy for {AFTEREFFECTS_MAX:?}");
             scene.fail("5", Some(node), what)?;
         }
+
         Ok(())
     }
 
@@ -513,6 +539,7 @@ impl Checks {
                         // A failback checks the ISR in a precondition of its step.
                         partition.isr.contains(target) || clean
                     });
+
                 let mut from = one.old_replicas.clone();
                 let mut to = one.new_replicas.clone();
                 from.sort_unstable();
@@ -524,6 +551,7 @@ impl Checks {
                 }
             }
         }
+
         Ok(())
     }
 }

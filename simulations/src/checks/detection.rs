@@ -175,6 +175,7 @@ mod tests {
         for highest in [0, 2, 1] {
             tracker.update_local_health(TrioLocalHealth::from_scores(std::iter::once(highest), 4));
         }
+
         tracker.on_finding(BROKER, FindingKind::BrokerCrashed, after(9000));
         assert_eq!(
             tracker.stats,
@@ -184,6 +185,7 @@ mod tests {
             },
             "the deadline of 3 s is multiplied by 3"
         );
+
         let mut tracker = killed();
         tracker.update_local_health(TrioLocalHealth::from_scores(std::iter::once(2), 4));
         tracker.on_fault_ended(BROKER, after(9001));

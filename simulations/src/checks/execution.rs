@@ -111,6 +111,7 @@ impl Checks {
                 "tries to change Kafka in observe mode".to_owned(),
             )?;
         }
+
         self.count_check("2");
         self.count_check("3");
         self.count_check("9");
@@ -128,6 +129,7 @@ impl Checks {
                 ),
             );
         };
+
         let left = scene
             .machines
             .get(&node)
@@ -139,6 +141,7 @@ impl Checks {
                 format!("a step may be sent for {within:?}, longer than its lease"),
             )?;
         }
+
         step_order_violation(permit, step).map_or(Ok(()), |(number, what)| {
             scene.fail(number, Some(node), what)
         })?;
@@ -149,6 +152,7 @@ impl Checks {
         self.operations
             .insert((node, operation), (record, step.number, scene.now));
         self.count_check("S2");
+
         if again {
             scene.fail(
                 "S2",
@@ -156,9 +160,11 @@ impl Checks {
                 format!("step {} of {short} is sent a second time", step.number),
             )?;
         }
+
         if let Action::Isolate { broker } = step.action {
             self.check_isolation(scene, broker)?;
         }
+
         self.check_step_against_faults(scene, digest, step)?;
         self.check_not_paused(scene, node)
     }
@@ -172,6 +178,7 @@ impl Checks {
         let Some((record, step, _)) = self.operations.get(&(node, operation)).copied() else {
             return;
         };
+
         let permit = self
             .permits
             .entry(node)
@@ -208,6 +215,7 @@ impl Checks {
                 "acts while automation is paused".to_owned(),
             )?;
         }
+
         self.count_check("6");
         for (at, since) in &scene.fault_history.pause_files {
             let known = scene.now.since(*since) >= PAUSE_FILE_DELAY_MAX;
@@ -224,6 +232,7 @@ impl Checks {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -239,6 +248,7 @@ impl Checks {
         if self.mode(scene) == Mode::Observe {
             scene.fail("11", Some(node), "changes Kafka in observe mode".to_owned())?;
         }
+
         let settings_of = match request {
             Request::AlterSettings(settings) => settings.keys().find_map(|owner| match owner {
                 SettingOwner::Broker(broker) => Some(*broker),
@@ -253,6 +263,7 @@ impl Checks {
             kind: request_kind(request),
             settings_of,
         };
+
         self.check_not_resent(scene, written)?;
         self.count_check("7");
         if let Request::ElectLeaders {
@@ -262,6 +273,7 @@ impl Checks {
         {
             scene.fail("7", Some(node), "asks for an unclean election".to_owned())?;
         }
+
         let known = self.operations.get(&(node, operation_id)).copied();
         let permits = self.permits.get(&node);
         let permit = known
@@ -275,6 +287,7 @@ impl Checks {
                 "changes Kafka without a committed intent".to_owned(),
             );
         };
+
         self.count_check("S1");
         if permit.until < scene.now {
             let late = scene.now.since(permit.until);
@@ -284,6 +297,7 @@ impl Checks {
                 format!("sends {late:?} after its lease expired"),
             )?;
         }
+
         let newer = self
             .leading
             .iter()
@@ -295,6 +309,7 @@ impl Checks {
             );
             scene.fail("S1", Some(node), what)?;
         }
+
         let sent = SentRequest {
             request,
             permit: &permit,
@@ -320,6 +335,7 @@ impl Checks {
         while self.sent_writes.len() > SENT_WRITES_MAX {
             self.sent_writes.pop_front();
         }
+
         if again {
             let what = format!(
                 "repeats a {} that may already have changed Kafka",
@@ -327,6 +343,7 @@ impl Checks {
             );
             return scene.fail("10", Some(written.node), what);
         }
+
         Ok(())
     }
 
@@ -338,6 +355,7 @@ impl Checks {
         let Body::Decided(decision) = &record.body else {
             return Ok(());
         };
+
         let (DecidedAction::Act { .. }, Some(plan), Some(digest), Some(incident)) = (
             &decision.verdict,
             &decision.plan,
@@ -346,6 +364,7 @@ impl Checks {
         ) else {
             return Ok(());
         };
+
         self.count_check("9");
         if let Some(other) = self.open_intents.keys().next() {
             let what = format!(
@@ -355,6 +374,7 @@ impl Checks {
             );
             scene.fail("9", Some(record.written_by), what)?;
         }
+
         self.open_intents.insert(digest, scene.now);
         self.plans.insert(digest, (incident, plan.clone()));
         Ok(())
@@ -370,6 +390,7 @@ fn is_step_done(number: u16, plan: &Plan, outcomes: &[StepOutcome]) -> bool {
     let (Some(step), Some(StepStatus::Done { applied: done, .. })) = (step, status) else {
         return false;
     };
+
     step.action
         .moves()
         .iter()
@@ -385,6 +406,7 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
             format!("step {} is sent although step {failed} failed", step.number),
         ));
     }
+
     if let Some(running) = permit
         .applied
         .iter()
@@ -398,6 +420,7 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
             ),
         ));
     }
+
     if step.when == StepCondition::AfterPreviousStep
         && !permit.confirmed
         && !permit.applied.contains(&step.number)
@@ -410,6 +433,7 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
             ),
         ));
     }
+
     if step.when == StepCondition::AfterHeadStart
         && !permit.confirmed
         && !permit.applied.contains(&step.number)
@@ -422,6 +446,7 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
             ),
         ));
     }
+
     None
 }
 

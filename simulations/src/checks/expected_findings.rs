@@ -129,6 +129,7 @@ impl Scene<'_> {
                     .local_health(),
             )
         };
+
         TrioLocalHealth::from_scores(
             self.machines.values().filter_map(local_health),
             self.policy.limits.abstain_at_health_score,
@@ -258,6 +259,7 @@ mod tests {
             (within(event, 300, 0), within(timeout, 300, 0)),
             (500, 2300)
         );
+
         assert_eq!(
             (within(event, 300, 3), within(timeout, 300, 3)),
             (2000, 9200)

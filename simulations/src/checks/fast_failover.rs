@@ -66,6 +66,7 @@ impl Checks {
                     .to_owned()
             })
         };
+
         what.map_or(Ok(()), |what| scene.fail("S11", Some(node), what))
     }
 
@@ -90,6 +91,7 @@ impl Checks {
             );
             return scene.fail("S10", None, what);
         };
+
         let was_brief = late
             .cancellable_since
             .is_none_or(|since| scene.now.since(since) < WATCH_DELAY_MAX);
@@ -101,6 +103,7 @@ impl Checks {
             Cancel::Dropped => was_brief && !self.fast_failovers.senders.contains_key(&late.call),
             Cancel::NotWritten => false,
         };
+
         if !is_unavoidable {
             let call = late.call.0;
             let cancel = late.cancel;
@@ -110,6 +113,7 @@ impl Checks {
             );
             return scene.fail("S10", None, what);
         }
+
         self.fast_failovers.costly.insert(late.call);
         self.fast_failovers.replicas_due.insert(partition, had);
         if self.unavoidable_losses() > UNAVOIDABLE_LOSSES_MAX {
@@ -119,6 +123,7 @@ impl Checks {
                 format!("{} failovers have cost replicas", self.unavoidable_losses()),
             );
         }
+
         Ok(())
     }
 
@@ -142,6 +147,7 @@ impl Checks {
             .replicas_due
             .iter()
             .filter(|(id, _)| !is_reduced(id));
+
         let (id, had) =
             due.find(|(id, had)| truth.replicas(**id).is_some_and(|now| now.len() < **had))?;
         scene.violation("S10", format!("{id} has not got its {had} replicas back"))

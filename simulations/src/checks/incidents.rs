@@ -95,12 +95,14 @@ impl Checks {
         else {
             return;
         };
+
         if let (Body::IncidentOpened(_), Some(incident)) = (&record.body, record.incident) {
             self.incident_faults.insert(
                 incident,
                 (finding.broker, fault_count(scene, finding.broker)),
             );
         }
+
         self.detection
             .on_finding(finding.broker, finding.kind, scene.now);
         // `Unknown` makes no claim about the broker, so it is no false alarm.
@@ -110,6 +112,7 @@ impl Checks {
         let Some(expected) = self.expected_findings.get_mut(&finding.broker) else {
             return;
         };
+
         // A later finding also fulfils the earlier ones.
         let found = expected
             .deadlines
@@ -138,6 +141,7 @@ impl Checks {
         else {
             return Ok(());
         };
+
         let votes = finding.votes.values().filter_map(|vote| vote.gray_failure);
         if votes
             .filter(|seen| seen.kind == finding.kind && seen.is_certain)
@@ -146,6 +150,7 @@ impl Checks {
         {
             return Ok(());
         }
+
         self.count_check("S12");
         let Finding { kind, broker, .. } = *finding;
         if scene
@@ -155,6 +160,7 @@ impl Checks {
         {
             return Ok(());
         }
+
         scene.fail(
             "S12",
             Some(record.written_by),
@@ -173,6 +179,7 @@ impl Checks {
             .now
             .minus(ISOLATE_AFTER)
             .plus(Duration::from_millis(500));
+
         // It can hang for one fault after another, and can recover while the plan is committed.
         let is_faulty_at = |at| {
             scene
@@ -188,6 +195,7 @@ impl Checks {
                 format!("{broker} is isolated after less than {ISOLATE_AFTER:?}"),
             );
         }
+
         let faults = fault_count(scene, broker);
         if self.isolated_at_fault.insert(broker, faults) == Some(faults) {
             return scene.fail(
@@ -196,6 +204,7 @@ impl Checks {
                 format!("{broker} is isolated twice for one fault"),
             );
         }
+
         Ok(())
     }
 
@@ -203,6 +212,7 @@ impl Checks {
         if self.expected_findings.is_empty() && self.detection.is_empty() {
             return Ok(());
         }
+
         let local_health = scene.local_health();
         self.detection.update_local_health(local_health);
         self.update_expected_findings(scene, local_health);
@@ -214,9 +224,11 @@ impl Checks {
                 let within = expected.deadline(deadline);
                 (expected.started_at.plus(within) < scene.now).then_some((broker, deadline, within))
             });
+
         let Some((broker, deadline, within)) = late else {
             return Ok(());
         };
+
         let names = || {
             deadline
                 .kinds
@@ -252,12 +264,14 @@ impl Checks {
                     .first()
                     .is_some_and(|deadline| deadline.kinds.contains(&kind))
             };
+
             // If the trio itself had a fault since, L1 sets the time limits.
             let undisturbed = scene.fault_history.trio_changed_at < expected.started_at;
             // Once Kafka has fenced the broker, a warning about its lag is no longer needed.
             let needs_no_warning = next(FindingKind::MetadataLagging) && !is_active(scene, *broker);
             let may_go_unreported =
                 next(FindingKind::ConflictingViews) && !local_health.all_nodes_vote();
+
             // Tanist reports nothing about a broker in maintenance.
             let is_ignored = self.maintenance.contains_key(broker);
             // New leaders are a harmless reason for the signs of a gray failure.
@@ -273,6 +287,7 @@ impl Checks {
             if next(FindingKind::SlowFollower) && was_dropped_by_kafka_first(scene, *broker) {
                 return false;
             }
+
             undisturbed
                 && !is_ignored
                 && local_health.quorum_votes()
@@ -286,6 +301,7 @@ impl Checks {
             self.metadata_delay_of_open_intents = Duration::ZERO;
             return Ok(());
         }
+
         self.count_check("L4");
         // A plan is open until the brokers show its result. Metadata stays late if the delay ends
         // after it was written.
@@ -303,6 +319,7 @@ impl Checks {
             )) => CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late),
             _ => INTENT_OPEN_MAX,
         };
+
         let old = self
             .open_intents
             .iter()
@@ -310,11 +327,13 @@ impl Checks {
         let Some((digest, since)) = old else {
             return Ok(());
         };
+
         // This limit does not depend on Kafka's health: a plan that cannot be read back ends with
         // an unknown outcome.
         if !self.quorum_healthy_for(scene, open_max(digest)) {
             return Ok(());
         }
+
         let what = format!(
             "{} has been open for {:?}",
             digest.short(),
@@ -336,6 +355,7 @@ impl Checks {
             let newest = newest.or_else(|| unread.last().map(ToString::to_string));
             return scene.fail("S3", None, newest.unwrap_or_default());
         }
+
         Ok(())
     }
 
@@ -372,6 +392,7 @@ impl Checks {
             // Operators may undo and change as often as they like.
             Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
         };
+
         *count = count.saturating_add(1);
         let count = *count;
         let most = most.saturating_mul(faults);
@@ -385,6 +406,7 @@ impl Checks {
                 ),
             );
         }
+
         Ok(())
     }
 
@@ -412,9 +434,11 @@ impl Checks {
                 ),
             )
         });
+
         if open.is_some() {
             return open;
         }
+
         let core = scene.reachable_nodes();
         let leader = self
             .leading
@@ -425,6 +449,7 @@ impl Checks {
         let Some(state) = leader.and_then(|id| scene.state_of(*id)) else {
             return scene.violation("L1", "no Tanist node leads".to_owned());
         };
+
         let mut open = state
             .incidents
             .iter()
@@ -436,6 +461,7 @@ impl Checks {
             );
             scene.violation("L3", what)
         });
+
         incident
             .or_else(|| Self::unfinished_change(scene, state))
             .or_else(|| self.missing_replica(scene))

@@ -44,6 +44,7 @@ impl Checks {
         if let Some(Action::Change(change)) = step.map(|step| &step.action) {
             return self.check_requested_change(scene, node, change, sent);
         }
+
         match sent.request {
             Request::UnregisterBroker(broker) => {
                 self.check_unregistration(scene, node, *broker, sent.permit)
@@ -63,6 +64,7 @@ impl Checks {
                         sent.step_started_at,
                     )?;
                 }
+
                 self.check_leaders_in_sync(scene, node, sent)?;
                 self.check_leaders_follow_metadata(scene, node, sent)
             }
@@ -89,6 +91,7 @@ impl Checks {
         if is_named(sent.request, change) {
             return self.check_replicas_kept(scene, node, sent, change);
         }
+
         let short = sent.permit.digest.short();
         scene.fail(
             "S2",
@@ -120,6 +123,7 @@ impl Checks {
         let lagging = all
             .into_iter()
             .find(|(id, target)| !truth.was_in_sync(*id, *target, sent.step_started_at));
+
         lagging.map_or(Ok(()), |(id, target)| {
             scene.fail(
                 "7",
@@ -149,6 +153,7 @@ impl Checks {
         else {
             return Ok(());
         };
+
         let truth = scene.kafka.truth();
         let data_age_max = METADATA_LAG_AGE_MAX
             + scene.policy.limits.report_age_max
@@ -170,12 +175,14 @@ impl Checks {
                         && faults.is_quiet_for(*broker, now, data_age_max)
                 })
         };
+
         let step = sent
             .permit
             .plan
             .steps
             .iter()
             .find(|step| step.number == sent.step);
+
         // The actuator does not check this again, so add the time since it received the step.
         let step_age = scene.now.since(sent.step_started_at);
         let is_lagging = |target: BrokerId| {
@@ -186,6 +193,7 @@ impl Checks {
         let bad = new_leaders(sent.request, step)
             .into_iter()
             .find(|(_, target)| is_lagging(*target) && was_known(*target));
+
         bad.map_or(Ok(()), |(id, target)| {
             let what = format!(
                 "makes {target} the leader of {id}, but it has not read the metadata log for \
@@ -213,6 +221,7 @@ impl Checks {
             let Some(id) = entries.first().map(|entry| entry.partition) else {
                 continue;
             };
+
             let planned = moves.iter().find(|moved| moved.partitions.contains(&id));
             let lists: Vec<&[BrokerId]> = entries
                 .iter()
@@ -235,6 +244,7 @@ impl Checks {
                 }
                 _ => false,
             };
+
             if !is_right {
                 scene.fail(
                     "8",
@@ -242,6 +252,7 @@ impl Checks {
                     format!("may drop {broker} from the replicas of {id}: {lists:?}"),
                 )?;
             }
+
             let needs_broker = truth
                 .isr(id)
                 .zip(truth.min_isr(id))
@@ -253,6 +264,7 @@ impl Checks {
                 scene.fail("8", Some(node), what)?;
             }
         }
+
         Ok(())
     }
 
@@ -279,6 +291,7 @@ impl Checks {
                 format!("unregisters {broker}, which plan {short} does not name"),
             )?;
         }
+
         check_min_isr_kept(scene, node, broker, "unregisters")
     }
 }
@@ -295,6 +308,7 @@ fn check_min_isr_kept(
     if !would_stay_active(scene, broker) {
         return Ok(());
     }
+
     let truth = scene.kafka.truth();
     let short = truth.partitions().find(|id| {
         let Some((isr, min_isr)) = truth.isr(*id).zip(truth.min_isr(*id)) else {
@@ -323,6 +337,7 @@ fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
         PLAN_VALID_FOR,
         ANSWER_TIMEOUT,
     ];
+
     let data_age_max = ages
         .into_iter()
         .fold(Duration::ZERO, Duration::saturating_add);
@@ -484,6 +499,7 @@ mod tests {
                 left_in_isr: Vec::new(),
                 choices: Vec::new(),
             };
+
             let permit =
                 SendPermit::new(RecordIndex(1), Term(1), self.now, Digest::default(), &plan);
             let scene = Scene {
@@ -497,6 +513,7 @@ mod tests {
                 inbox: &Inbox::default(),
                 muted: None,
             };
+
             let sent = SentRequest {
                 request,
                 permit: &permit,
@@ -533,6 +550,7 @@ mod tests {
                     replicas: replicas(list),
                 })
                 .collect();
+
             let request = Request::Reassign {
                 reassignments,
                 factor_change: ReplicationFactorChange::Allowed,
@@ -557,6 +575,7 @@ mod tests {
                 partition,
                 replicas: Some(to.map(BrokerId).to_vec()),
             };
+
             let request = Request::Reassign {
                 reassignments: vec![order],
                 factor_change: ReplicationFactorChange::Forbidden,
@@ -603,6 +622,7 @@ mod tests {
             wrong,
             "one in-sync replica would be left, two are required"
         );
+
         cluster.strike("kill b2", 15);
         assert_eq!(
             cluster.unregistered(ONE),
@@ -615,6 +635,7 @@ mod tests {
             wrong,
             "only clients cannot reach it"
         );
+
         cluster.strike("stop b1", 1);
         assert_eq!(cluster.unregistered(ONE), fine, "Kafka would fence it too");
         cluster.heal("stop b1", 5);
@@ -629,6 +650,7 @@ mod tests {
             wrong,
             "all data about it must be new by now"
         );
+
         cluster.troubles.trio_changed_at = cluster.now;
         assert_eq!(
             cluster.unregistered(ONE),
@@ -661,6 +683,7 @@ mod tests {
             wrong,
             "the broker is not added again"
         );
+
         assert_eq!(
             cluster.removed(&[&[2, 3], &[2, 3, 1]]),
             wrong,
@@ -671,6 +694,7 @@ mod tests {
             wrong,
             "both orders are the same"
         );
+
         assert_eq!(
             cluster.removed(&[&[2, 3], other, &[3, 2, 1]]),
             wrong,
@@ -682,6 +706,7 @@ mod tests {
             wrong,
             "b3 is not in sync"
         );
+
         assert_eq!(
             cluster.removed(&[&[2], other, &[2, 3, 1]]),
             wrong,
@@ -716,12 +741,14 @@ mod tests {
                 kind: ElectionKind::Preferred,
                 partitions: vec![partition],
             };
+
             cluster.denied(
                 Action::ReorderAndElect { moves: vec![one] },
                 &request,
                 cluster.now,
             )
         };
+
         assert_eq!(elects(&cluster), None);
         cluster.strike("disk-freeze b2", 4);
         assert_eq!(elects(&cluster), None, "Tanist may not have noticed yet");
@@ -742,6 +769,7 @@ mod tests {
         let reassign = Action::Change(ChangeStep::Reassign {
             partitions: vec![change],
         });
+
         let sends = |replicas: Option<Vec<BrokerId>>| {
             let reassignments = vec![Reassignment {
                 partition,
@@ -753,6 +781,7 @@ mod tests {
             };
             cluster.denied(reassign.clone(), &request, cluster.now)
         };
+
         assert_eq!(
             sends(Some(ids(&[4, 2, 3]))),
             None,
@@ -763,6 +792,7 @@ mod tests {
         let owner = SettingOwner::Topic(partition.topic);
         let name = "retention.ms".to_owned();
         let value = Some("1000".to_owned());
+
         let setting = SettingChange {
             owner,
             name: name.clone(),
@@ -778,6 +808,7 @@ mod tests {
             cluster.denied(change.clone(), &alter(value.clone()), cluster.now),
             None
         );
+
         assert_eq!(
             cluster.denied(change, &alter(None), cluster.now),
             Some("S2")
@@ -805,6 +836,7 @@ mod tests {
             kind: ElectionKind::Preferred,
             partitions: vec![id(1), id(2)],
         };
+
         assert_eq!(
             new_leaders(&request, Some(&step)),
             [(id(1), BrokerId(2)), (id(2), BrokerId(3))]

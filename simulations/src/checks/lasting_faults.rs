@@ -58,6 +58,7 @@ impl Checks {
         let Some((_, plan)) = self.plans.get(&digest) else {
             return Ok(());
         };
+
         let is_approved = self.approvals.contains_key(&digest);
         let returns_leadership = match &plan.origin {
             Origin::Failback { .. } => true,
@@ -81,6 +82,7 @@ impl Checks {
                 );
             }
         }
+
         // The first step of a failback is the trial, which finds out whether the fault lasts.
         if returns_leadership && step.number == 1 {
             return Ok(());
@@ -98,6 +100,7 @@ impl Checks {
             if !cannot_lead(scene, elected) {
                 continue;
             }
+
             for id in moved.partitions.iter().filter(|id| truth.is_written(*id)) {
                 let isr = truth.isr(id).unwrap_or_default();
                 if let Some(healthy) = isr
@@ -112,6 +115,7 @@ impl Checks {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -158,6 +162,7 @@ impl Checks {
             {
                 continue;
             }
+
             self.count_check("L10");
             let since = before.get(&id).copied().unwrap_or(scene.now);
             self.lasting_faults.unattended_since.insert(id, since);
@@ -171,6 +176,7 @@ impl Checks {
                 );
             }
         }
+
         Ok(())
     }
 

@@ -76,6 +76,7 @@ impl Checks {
             .copied()
             .filter(|node| self.schedule.has_applied_more(scene, *node))
             .collect();
+
         if !moved.is_empty() {
             self.compare_states(scene, &moved)?;
             self.check_replicated_state(scene, &moved)?;
@@ -84,6 +85,7 @@ impl Checks {
             self.schedule.next_sample = scene.now.plus(SAMPLE_INTERVAL);
             return self.sample(scene);
         }
+
         Ok(())
     }
 
@@ -130,6 +132,7 @@ mod tests {
             schedule.backlog_age(NODE, after(12_000), 90),
             Some(Duration::from_millis(3_000))
         );
+
         assert_eq!(schedule.backlog_age(NODE, after(12_500), 0), None);
         assert_eq!(
             schedule.backlog_age(NODE, after(20_000), 1),

@@ -80,6 +80,7 @@ impl Checks {
                 self.leading.remove(&node);
             }
         }
+
         Ok(())
     }
 
@@ -136,6 +137,7 @@ impl Checks {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -147,6 +149,7 @@ impl Checks {
             let Some(process) = machine.process.as_ref() else {
                 continue;
             };
+
             self.count_check("S8");
             let mut sizes = sizes(process, brokers);
             sizes.extend([
@@ -166,6 +169,7 @@ impl Checks {
                     self.pending_inputs_max(scene, machine, brokers),
                 ),
             ]);
+
             if let Some((what, count, most)) =
                 sizes.into_iter().find(|(_, count, most)| count > most)
             {
@@ -176,6 +180,7 @@ impl Checks {
                 );
             }
         }
+
         Ok(())
     }
 
@@ -188,9 +193,11 @@ impl Checks {
         else {
             return 0;
         };
+
         if scene.trio_healthy_for(SAMPLE_INTERVAL) {
             return 0;
         }
+
         let seconds = usize::try_from(waited.as_secs())
             .unwrap_or(usize::MAX)
             .saturating_add(1);
@@ -213,6 +220,7 @@ impl Checks {
                 self.leading.keys().filter(|id| core.contains(id)).count(),
             )
         };
+
         let health = &mut self.trio_health;
         health.healthy_since = healthy.then_some(health.healthy_since.unwrap_or(now));
         health.leaderless_since = (leaders == 0).then_some(health.leaderless_since.unwrap_or(now));
@@ -228,6 +236,7 @@ impl Checks {
                 format!("two nodes have acted as leader for more than {TWO_LEADERS_MAX:?}"),
             )?;
         }
+
         if let (Some(healthy_since), Some(leaderless_since)) =
             (health.healthy_since, health.leaderless_since)
         {
@@ -240,6 +249,7 @@ impl Checks {
                 );
             }
         }
+
         Ok(())
     }
 

@@ -104,6 +104,7 @@ impl ConsumedLog {
             }
             !passed
         });
+
         losses
     }
 }
@@ -154,6 +155,7 @@ mod tests {
             ),
             []
         );
+
         assert_eq!(log.fetch_offset(), Offset(5));
         // A new leader may report an older high watermark at first.
         assert_eq!(
@@ -182,6 +184,7 @@ mod tests {
                 epoch: LeaderEpoch(1)
             })
         );
+
         assert_eq!(log.truncate(), None);
     }
 
@@ -209,6 +212,7 @@ mod tests {
             lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (0, "5:")]),
             [back]
         );
+
         assert_eq!(
             lacks(&mut ConsumedLog::default(), &[(0, "6: 0e0"), (1, "5:")]),
             []

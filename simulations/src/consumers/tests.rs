@@ -57,16 +57,19 @@ impl TestCluster {
             else {
                 break;
             };
+
             if kafka_due == Some(next) {
                 self.kafka.advance(next);
             } else {
                 self.readers.run_next(&mut self.kafka);
             }
+
             self.kafka
                 .take_deliveries()
                 .into_iter()
                 .for_each(|delivery| self.readers.schedule_event(delivery));
         }
+
         self.now = end;
         self.kafka.advance(end);
     }
@@ -137,6 +140,7 @@ fn consumers_follow_new_leaders_without_losses() {
                 "{version:?}: {read} records were read after {fault}"
             );
         }
+
         assert_eq!(cluster.missed(), Vec::<String>::new());
     }
 }
@@ -156,6 +160,7 @@ fn unclean_election_loses_read_records() {
         "the leader alone is in sync and commits: {}",
         cluster.read_to()
     );
+
     cluster.inflict("kill b1");
     cluster.run(20);
     assert!(

@@ -57,6 +57,7 @@ impl Demo {
         let (Some(example), Some(race)) = (&mut self.example, &self.race) else {
             return Vec::new();
         };
+
         if !race.is_repaired {
             let is_due = race.is_finished() || !example.waiting.is_empty();
             return if is_due {
@@ -65,6 +66,7 @@ impl Demo {
                 Vec::new()
             };
         }
+
         if [&self.player, &self.alone]
             .iter()
             .filter_map(|player| player.world())
@@ -72,9 +74,11 @@ impl Demo {
         {
             example.in_sync_for = example.in_sync_for.saturating_add(span);
         }
+
         if example.in_sync_for < SETTLES_WITHIN {
             return Vec::new();
         }
+
         let waiting = self.example.take().unwrap_or_default().waiting;
         waiting
             .iter()
@@ -128,6 +132,7 @@ mod tests {
             let [WritePause::Over(with), WritePause::Over(alone)] = race.pauses else {
                 panic!("{race:?}")
             };
+
             assert!(
                 race.broker == BrokerId(broker) && with * 5 < alone,
                 "{race:?}"

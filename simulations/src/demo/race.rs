@@ -80,6 +80,7 @@ impl Race {
         if self.is_repaired {
             return;
         }
+
         for (pause, world) in self.pauses.iter_mut().zip(worlds) {
             let Some(summary) = world.outage_summary() else {
                 continue;

@@ -82,6 +82,7 @@ impl Demo {
                 refusing: 0,
             };
         };
+
         let state = |id: PartitionId| {
             let before = self
                 .race
@@ -95,6 +96,7 @@ impl Demo {
                 PartitionState::Serves
             }
         };
+
         let partitions: Vec<(PartitionId, PartitionState)> =
             truth.partitions().map(|id| (id, state(id))).collect();
         let brokers = (1..=self.settings.brokers)
@@ -108,6 +110,7 @@ impl Demo {
                     .map(|(partition, state)| (partition.number, *state))
                     .collect(),
             });
+
         DemoCluster {
             brokers: brokers.collect(),
             partitions: partitions.len(),
@@ -154,6 +157,7 @@ impl Demo {
             .find(|(_, record)| is_about_fault(record))?
             .1
             .incident;
+
         let own = records
             .iter()
             .filter(|(_, record)| record.incident.is_some() && record.incident == incident);
@@ -164,6 +168,7 @@ impl Demo {
                 record: record.clone(),
             })
             .collect();
+
         incident_story(
             &entries,
             entries.last()?.record.wall_ms,

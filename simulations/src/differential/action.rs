@@ -168,6 +168,7 @@ impl Action {
             replicas: None,
             factor_change: ReplicationFactorChange::Allowed,
         };
+
         let standard_reorder = if two_replicas {
             reorder(&[3, 1])
         } else {

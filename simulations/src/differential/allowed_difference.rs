@@ -39,6 +39,7 @@ impl AllowedDifference {
                 }
             })
         };
+
         self.applies_to(difference.state, difference.action, difference.stage)
             && self.field == difference.field
             && (self.brokers.is_empty() || self.brokers.contains(&broker))

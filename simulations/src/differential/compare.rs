@@ -62,6 +62,7 @@ impl fmt::Display for Difference {
         if let Some(broker) = &self.broker {
             write!(f, " of {broker}")?;
         }
+
         write!(
             f,
             ": recorded [{}], simulated [{}]",
@@ -98,12 +99,14 @@ pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Dif
         action: recorded.action,
         stage: ReadingStage::Before,
     };
+
     let left = stages(recorded);
     let right = stages(simulated);
     if left != right {
         found.push(differs.difference(RecordField::Stage, left, right));
         return found;
     }
+
     for (left, right) in recorded.stages.iter().zip(&simulated.stages) {
         let differs = DifferenceContext {
             stage: left.stage,
@@ -111,6 +114,7 @@ pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Dif
         };
         differs.compare_stages(left, right, &mut found);
     }
+
     found
 }
 
@@ -134,6 +138,7 @@ impl DifferenceContext {
             &merge_isr_steps(&left.states),
             &merge_isr_steps(&right.states),
         );
+
         if left.reassignment != right.reassignment {
             let text = |reassignment: &Option<String>| reassignment.clone().unwrap_or_default();
             found.push(self.difference(
@@ -142,6 +147,7 @@ impl DifferenceContext {
                 text(&right.reassignment),
             ));
         }
+
         let near = |(left, right): (&DurationClass, &DurationClass)| left.is_near(*right);
         if left.waits.len() != right.waits.len() || !left.waits.iter().zip(&right.waits).all(near) {
             found.push(self.difference(
@@ -150,6 +156,7 @@ impl DifferenceContext {
                 format!("{:?}", right.waits),
             ));
         }
+
         for (field, left, right) in [
             (RecordField::Brokers, &left.brokers, &right.brokers),
             (
@@ -222,6 +229,7 @@ fn merge_isr_steps(steps_in: &[String]) -> Vec<String> {
             merged.push(step.clone());
             continue;
         };
+
         let replicas = rest
             .split_once(", isr")
             .map_or("", |(replicas, _)| replicas);
@@ -238,6 +246,7 @@ fn merge_isr_steps(steps_in: &[String]) -> Vec<String> {
             None => merged.push(step.clone()),
         }
     }
+
     // Remove the number of records from single ISR changes too, because another recording may have
     // two of them.
     for step in &mut merged {
@@ -248,5 +257,6 @@ fn merge_isr_steps(steps_in: &[String]) -> Vec<String> {
             *step = format!("{steps} p+, replicas {rest}");
         }
     }
+
     merged
 }

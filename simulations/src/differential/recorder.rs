@@ -34,6 +34,7 @@ impl Recorder {
                 },
             )
         };
+
         Self {
             lines: batch.cells.iter().copied().map(line).collect(),
             ..Self::default()
@@ -85,11 +86,13 @@ impl Recorder {
                 acks_all: results_text(&cell.acks_all, |()| "ok".to_owned()),
                 log_ends: ends_text(cell, before),
             };
+
             line.stages.push(stage_record);
             if let Some(last) = cell.states.last() {
                 self.last_partitions.insert(*action, last.clone());
             }
         }
+
         self.took.clear();
         self.remember(reading);
     }
@@ -129,6 +132,7 @@ impl Recorder {
             epoch = registration.epoch.or(epoch);
             words.push(format!("{}{star}", broker_state_text(registration.state)));
         }
+
         words.join(" > ")
     }
 }
@@ -263,6 +267,7 @@ fn views_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMa
             ids_of_set(&view.offline)
         )
     };
+
     results_text(&cell.views, text)
 }
 
@@ -281,5 +286,6 @@ fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap
         std::cmp::Ordering::Equal => "level".to_owned(),
         std::cmp::Ordering::Greater => "ahead".to_owned(),
     };
+
     results_text(&cell.log_ends, text)
 }

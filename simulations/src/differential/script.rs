@@ -137,6 +137,7 @@ impl CellBatch {
                 }
             }
         }
+
         batches
     }
 
@@ -154,6 +155,7 @@ impl CellBatch {
             ReadingStage::Acted,
             BROKERS.to_vec(),
         ));
+
         commands.extend(self.later_commands());
         commands.extend(self.recovery_commands());
         commands
@@ -172,6 +174,7 @@ impl CellBatch {
                 min_isr,
             })
         };
+
         self.cells.iter().filter_map(topic).collect()
     }
 
@@ -194,6 +197,7 @@ impl CellBatch {
         };
         let fenced = |broker| ScriptCommand::Await(Condition::Fenced(broker), FENCED_WITHIN);
         let elected = || ScriptCommand::Await(Condition::OtherControllerActive, ELECTED_WITHIN);
+
         let shrink = || {
             [
                 ScriptCommand::Write,
@@ -308,6 +312,7 @@ impl CellBatch {
                     fenced(THIRD),
                     ScriptCommand::WriteLargeRecords,
                 ]);
+
                 commands.extend([
                     ScriptCommand::Heal(Fault::stop(THIRD)),
                     ScriptCommand::Await(Condition::Active(THIRD), FENCED_WITHIN),
@@ -324,6 +329,7 @@ impl CellBatch {
                         },
                     )
                 };
+
                 // The first rebalance happens at a random time. Wait for it, so that a whole
                 // interval follows.
                 let rebalanced = ScriptCommand::Await(Condition::Balanced, BALANCED_WITHIN);
@@ -361,6 +367,7 @@ impl CellBatch {
             ];
             return restart.into_iter().chain(recovered).collect();
         }
+
         let mut commands = Vec::new();
         let mut broker_request = None;
         for cell in &self.cells {
@@ -372,6 +379,7 @@ impl CellBatch {
                 }
             }
         }
+
         commands
             .extend(broker_request.map(|request| ScriptCommand::Act(self.cells.clone(), request)));
         if self.group == ActionGroup::Fences && self.still_sends_heartbeats() {
@@ -387,6 +395,7 @@ impl CellBatch {
             // for that instead.
             commands.push(ScriptCommand::Await(Condition::TimeElapsed, CATCH_UP_WAIT));
         }
+
         commands
     }
 
@@ -469,6 +478,7 @@ impl CellBatch {
             ),
             _ => return vec![],
         };
+
         vec![
             waits,
             ScriptCommand::TakeReading(ReadingStage::Later, write_to),
@@ -492,6 +502,7 @@ impl CellBatch {
                 .filter(|broker| !is_unregistered(broker));
             commands.extend(registered.map(|broker| set_leader_rate(broker, None)));
         }
+
         if self.leaves_unregistered_process() {
             if self.state != InitialState::Unregistered {
                 commands.push(ScriptCommand::Await(
@@ -500,6 +511,7 @@ impl CellBatch {
                 ));
                 commands.push(ScriptCommand::TakeReading(ReadingStage::Returned, vec![]));
             }
+
             commands.extend([
                 ScriptCommand::Inject(Fault::kill(FAULTY_BROKER)),
                 ScriptCommand::Heal(Fault::kill(FAULTY_BROKER)),
@@ -521,6 +533,7 @@ impl CellBatch {
                 ScriptCommand::TakeReading(ReadingStage::Returned, vec![]),
             ]);
         }
+
         commands
     }
 

@@ -59,9 +59,11 @@ impl Kafka {
                 );
             }
         }
+
         let Some(active) = self.working_controller() else {
             return self.retry_forwarding(forwarded);
         };
+
         let (answer, records) = match &forwarded.request {
             ClusterRequest::DescribeQuorum => (self.describe_quorum(active), None),
             ClusterRequest::Shared(Request::ListReassignments) => (self.reassignments(), None),
@@ -74,6 +76,7 @@ impl Kafka {
                 (answer, (!is_unchanged).then_some(records))
             }
         };
+
         let answered = match records {
             None => self.random_time(timing::QUORUM_WORK),
             Some(records) => self
@@ -177,6 +180,7 @@ impl Kafka {
             // Other requests are answered elsewhere.
             _ => Err(ResponseError::InvalidRequest),
         };
+
         changed.unwrap_or_else(|code| (Answer::Error(code), 0))
     }
 
@@ -199,13 +203,16 @@ impl Kafka {
                 .err();
             outcomes.insert(id, outcome);
         }
+
         if changes.len() > RECORDS_PER_REQUEST_MAX {
             return Err(ResponseError::PolicyViolation);
         }
+
         let records = changes.len();
         if !changes.is_empty() {
             self.append_changes(changes, 0);
         }
+
         Ok((Reply::PartitionResults(outcomes).into(), records))
     }
 
@@ -223,6 +230,7 @@ impl Kafka {
             .partition(index)
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
+
         let (election, needless, refusal) = match kind {
             ElectionKind::Preferred => (
                 Election::Preferred,
@@ -235,9 +243,11 @@ impl Kafka {
                 ResponseError::EligibleLeadersNotAvailable,
             ),
         };
+
         if needless {
             return Err(ResponseError::ElectionNotNeeded);
         }
+
         let change = PartitionChange::new(self, partition)
             .electing(election)
             .build();
@@ -271,13 +281,16 @@ impl Kafka {
                 }
                 Err(code) => Some(code),
             };
+
             let result = outcomes.entry(reassignment.partition).or_insert(outcome);
             *result = result.or(outcome);
         }
+
         if !changes.is_empty() {
             let others = u64::try_from(records.saturating_sub(changes.len())).unwrap_or(u64::MAX);
             self.append_changes(changes.into_iter().collect(), others);
         }
+
         (Reply::PartitionResults(outcomes).into(), records)
     }
 
@@ -296,10 +309,12 @@ impl Kafka {
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
         let change = PartitionChange::new(self, partition).electing(self.automatic_election());
+
         let Some(wanted) = &reassignment.replicas else {
             if !state.is_reassigning() {
                 return Err(ResponseError::NoReassignmentInProgress);
             }
+
             let left = state
                 .isr
                 .iter()
@@ -307,11 +322,13 @@ impl Kafka {
             if !left && !self.settings.unclean_election {
                 return Err(ResponseError::InvalidReplicaAssignment);
             }
+
             return Ok(change
                 .cancel_reassignment()
                 .build()
                 .map(|state| (index, state)));
         };
+
         self.check_replicas(wanted)?;
         let current_count = state
             .replicas
@@ -324,6 +341,7 @@ impl Kafka {
         {
             return Err(ResponseError::InvalidReplicationFactor);
         }
+
         Ok(change
             .reassign_to(wanted)
             .build()
@@ -362,6 +380,7 @@ impl Kafka {
             adding: partition.state.adding.clone(),
             removing: partition.state.removing.clone(),
         };
+
         Reply::Reassignments(
             reassigning
                 .map(|partition| (partition.id, ongoing(partition)))
@@ -382,6 +401,7 @@ impl Kafka {
         {
             return Err(ResponseError::TopicAlreadyExists);
         }
+
         let lists = match &wanted.assignment {
             ReplicaAssignment::RoundRobin { partitions: 0, .. } => {
                 return Err(ResponseError::InvalidPartitions);
@@ -403,9 +423,11 @@ impl Kafka {
                 lists.clone()
             }
         };
+
         if lists.is_empty() {
             return Err(ResponseError::InvalidPartitions);
         }
+
         let active = |broker: &BrokerId| self.is_active(*broker);
         if lists.iter().any(|list| !list.iter().any(active)) {
             return Err(match wanted.assignment {
@@ -413,6 +435,7 @@ impl Kafka {
                 ReplicaAssignment::Explicit(_) => ResponseError::InvalidReplicaAssignment,
             });
         }
+
         self.topics_created = self.topics_created.saturating_add(1);
         let mut id = [0xee; 16];
         let number = self.topics_created.to_be_bytes();
@@ -425,6 +448,7 @@ impl Kafka {
             min_isr: wanted.min_isr,
             ..Topic::default()
         };
+
         let indexes = self.add_topic(TopicId(id), topic, &lists);
         Ok((TopicId(id), self.append_new_partitions(&indexes)))
     }
@@ -445,10 +469,12 @@ impl Kafka {
         if existing.saturating_add(lists.len()) <= count {
             return Err(ResponseError::InvalidPartitions);
         }
+
         let factor = first
             .and_then(|index| self.partition(index))
             .map(|partition| partition.state.replicas.len());
         let active = |broker: &BrokerId| self.is_active(*broker);
+
         // Kafka compares the number of lists with the number of new partitions.
         if existing != count
             || lists
@@ -457,6 +483,7 @@ impl Kafka {
         {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
+
         lists
             .iter()
             .try_for_each(|list| self.check_replicas(list))?;
@@ -494,9 +521,11 @@ impl Kafka {
         } else {
             unfenced.into_iter().chain(of(FenceState::Fenced)).collect()
         };
+
         if factor == 0 || brokers.len() < usize::from(factor) {
             return Err(ResponseError::InvalidReplicationFactor);
         }
+
         Ok(assign_round_robin(&brokers, partitions, factor))
     }
 
@@ -511,6 +540,7 @@ impl Kafka {
         self.save_stale_views();
         self.catalogue.topics.remove(&id);
         self.stored_settings.remove(&SettingOwner::Topic(id));
+
         for index in &indexes {
             self.append_writes_until_now(*index);
             if let Some(partition) = self.partitions.get_mut(index.0) {
@@ -519,6 +549,7 @@ impl Kafka {
                 self.catalogue.partitions.remove(&partition.id);
             }
         }
+
         let records = indexes.len();
         self.append_with_deletions(Vec::new(), indexes, 1);
         Ok(done(records))
@@ -529,6 +560,7 @@ impl Kafka {
         if min_isr == Some(0) {
             return Err(ResponseError::InvalidConfig);
         }
+
         let topic = self
             .catalogue
             .topics
@@ -540,6 +572,7 @@ impl Kafka {
         if let Some(topic) = self.catalogue.topics.get_mut(&id) {
             topic.min_isr = min_isr;
         }
+
         // A changed minimum clears the ELR, because its members were eligible under the old one.
         let cleared = |index: &PartitionIndex| {
             let state = &self
@@ -556,6 +589,7 @@ impl Kafka {
                 },
             ))
         };
+
         let changes: Vec<(PartitionIndex, PartitionState)> =
             indexes.iter().filter_map(cleared).collect();
         let records = changes.len();

@@ -41,6 +41,7 @@ impl Kafka {
             incarnation: 0,
             following_since: Some(spec.start),
         };
+
         let mut kafka = Self {
             version: spec.version,
             settings: spec.settings,
@@ -86,6 +87,7 @@ impl Kafka {
             postponed: BTreeMap::new(),
             availability_version: 0,
         };
+
         spec.brokers
             .iter()
             .for_each(|broker| kafka.add_initial_broker(broker));
@@ -97,6 +99,7 @@ impl Kafka {
             .brokers
             .values_mut()
             .for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end);
+
         kafka.schedule_controller_tasks();
         kafka
     }
@@ -116,6 +119,7 @@ impl Kafka {
             last_heartbeat,
             metadata_read_to,
         };
+
         self.registrations.insert(spec.id, registered);
         let broker = Broker {
             rack: spec.rack.clone(),
@@ -145,6 +149,7 @@ impl Kafka {
             waiting_for_disk: Vec::new(),
             quotas: Quotas::default(),
         };
+
         self.brokers.insert(spec.id, broker);
         // Brokers send heartbeats and check followers at different times, so start each at a random
         // time.
@@ -171,6 +176,7 @@ impl Kafka {
             .metadata_log_end
             .saturating_add(u64::try_from(lists.len()).unwrap_or(0))
             .saturating_add(1);
+
         let topic = Topic {
             name: spec.name.clone(),
             min_isr: spec.min_isr,
@@ -181,6 +187,7 @@ impl Kafka {
             .written_partitions
             .and_then(|count| usize::try_from(count).ok())
             .unwrap_or(lists.len());
+
         for (number, index) in indexes.into_iter().enumerate() {
             let Some(partition) = self.partitions.get_mut(index.0) else {
                 continue;
@@ -188,6 +195,7 @@ impl Kafka {
             if lists.len().saturating_sub(written) <= number {
                 partition.write_rate = spec.write_rate;
             }
+
             let state = Arc::clone(&partition.state);
             for id in &state.replicas {
                 self.add_replica(index, *id, &state);
@@ -195,6 +203,7 @@ impl Kafka {
             if let Some(leader) = state.leader {
                 self.become_leader(index, leader, &state);
             }
+
             self.start_caught_up(index);
         }
     }
@@ -234,6 +243,7 @@ impl Kafka {
                 isr,
                 ..PartitionState::default()
             };
+
             let id = PartitionId {
                 topic,
                 number: i32::try_from(number).unwrap_or(i32::MAX),
@@ -251,13 +261,16 @@ impl Kafka {
                 written_until: self.now,
                 partial_records: (0, 0),
             });
+
             self.catalogue.partitions.insert(id, index);
             self.changed_partitions.insert(index);
             indexes.push(index);
         }
+
         if let Some(topic) = self.catalogue.topics.get_mut(&topic) {
             topic.partitions.extend(&indexes);
         }
+
         self.brokers_or_topics_changed = true;
         indexes
     }
@@ -275,6 +288,7 @@ impl Kafka {
         else {
             return;
         };
+
         broker.hosted.insert(index);
         partition.replicas.push(Replica {
             broker: id,
@@ -291,6 +305,7 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         let leader = partition.state.leader;
         let Some(log) = leader
             .and_then(|leader| partition.replica(leader))
@@ -298,6 +313,7 @@ impl Kafka {
         else {
             return;
         };
+
         for replica in partition
             .replicas
             .iter_mut()

@@ -75,6 +75,7 @@ impl Kafka {
         let Some((id, effect)) = self.controller_effect(kind, target) else {
             return;
         };
+
         match effect {
             ControllerEffect::Killed => {
                 self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION)
@@ -133,6 +134,7 @@ impl Kafka {
         if self.active_controller.is_some() && self.active_controller == self.controller_of(id) {
             return Connectivity::Open;
         }
+
         // The thread that writes the metadata log also learns about elections. If the log hangs,
         // the broker keeps asking the controller that was active before.
         let missed_election = |broker: &&Broker| {

@@ -42,6 +42,7 @@ impl Kafka {
         else {
             return Answer::Error(self.not_leader_error(id, request.partition));
         };
+
         let current_epoch = replica.applied_state.leader_epoch;
         match request.leader_epoch {
             Some(expected) if expected < current_epoch => {
@@ -52,14 +53,17 @@ impl Kafka {
             }
             Some(_) | None => {}
         }
+
         if replica.leader_state.is_none() {
             return Answer::Error(ResponseError::NotLeaderOrFollower);
         }
+
         let first = request.offset.0;
         let end = replica.high_watermark;
         if replica.log.end() < first {
             return Answer::Error(ResponseError::OffsetOutOfRange);
         }
+
         let in_range = partition
             .records
             .range((first, LeaderEpoch::default())..)
@@ -98,6 +102,7 @@ impl Kafka {
                 state.map(|state| (state.leader, state.leader_epoch))
             }
         };
+
         match known {
             Some((leader, leader_epoch)) => Answer::PartitionLeader {
                 leader,

@@ -102,17 +102,20 @@ impl Kafka {
         let Some(request) = shared(request) else {
             return;
         };
+
         for id in cancelled_partitions(request) {
             self.late_failovers
                 .entry(id)
                 .and_modify(|late| late.cancel = Cancel::Refused);
         }
+
         let Some(connection) = self.connections.get(&socket) else {
             return;
         };
         let Some((call, _)) = connection.serving else {
             return;
         };
+
         let next = connection
             .unread()
             .next()
@@ -125,6 +128,7 @@ impl Kafka {
             else {
                 continue;
             };
+
             let cancel = match next {
                 Some(next) if cancelled_partitions(next).any(|cancelled| cancelled == id) => {
                     Cancel::OnItsWay
@@ -152,6 +156,7 @@ impl Kafka {
             connection.state != ConnectionState::ClosedByServer
                 && requests.any(|request| failover_partitions(request).any(|id| id == partition))
         };
+
         self.connections
             .values()
             .filter(holds)

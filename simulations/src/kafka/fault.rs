@@ -352,6 +352,7 @@ impl Parameters<'_> {
                 return Err(self.unexpected(word));
             }
         }
+
         // Only these two have no default.
         if self.span.is_some() || self.bytes_per_s.is_some() {
             Err(self.unexpected(""))
@@ -409,6 +410,7 @@ fn parse_targets(kind: FaultKind, text: &str) -> Result<BTreeSet<FaultTarget>, F
             return Err(parse_error(word, "each target once"));
         }
     }
+
     Ok(targets)
 }
 
@@ -460,15 +462,18 @@ impl fmt::Display for Fault {
         if let Some(AffectedListeners::Only(listener)) = parameters.listeners {
             write!(f, " from {listener}")?;
         }
+
         if let Some(direction) = parameters
             .direction
             .filter(|direction| **direction != Direction::Both)
         {
             write!(f, " {direction}")?;
         }
+
         if let Some(span) = parameters.span {
             write!(f, " {}ms", span.as_millis())?;
         }
+
         parameters
             .bytes_per_s
             .map_or(Ok(()), |rate| write!(f, " {rate}B/s"))

@@ -82,6 +82,7 @@ impl Kafka {
             // The parser rejects these combinations.
             (FaultTarget::Controller(_), _) => {}
         }
+
         self.apply_fault_to_controller(kind, target);
     }
 
@@ -127,6 +128,7 @@ impl Kafka {
             (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),
             (FaultTarget::Controller(_), _) => {}
         }
+
         self.heal_fault_of_controller(kind, target);
     }
 
@@ -161,12 +163,14 @@ impl Kafka {
             broker.waiting_for_disk.clear();
             broker.quotas.reset();
         });
+
         for index in self.hosted(id) {
             if let Some(replica) = self.replica_mut(index, id) {
                 replica.leader_state = None;
                 replica.fetch_state = FetchState::Idle;
             }
         }
+
         self.postponed.remove(&Endpoint::Broker(id));
         self.close_all_connections(Endpoint::Broker(id));
     }
@@ -181,6 +185,7 @@ impl Kafka {
         else {
             return;
         };
+
         broker.process = ProcessState::Running;
         broker.phase = BrokerPhase::Starting;
         broker.incarnation = incarnation;
@@ -266,6 +271,7 @@ impl Kafka {
                     self.begin_request(socket, request);
                 }
             }
+
             self.send_overdue_requests(id, timing::RESUME_DELAY);
         }
     }
@@ -310,6 +316,7 @@ impl Kafka {
             // The model has no limit of the bandwidth.
             return;
         }
+
         let indexes = self.hosted(id);
         self.append_all_writes_until_now(&indexes);
         for listener in
@@ -349,6 +356,7 @@ impl Kafka {
         else {
             return;
         };
+
         let incarnation = controller.incarnation.saturating_add(1);
         *controller = Controller {
             process: ProcessState::Running,

@@ -32,6 +32,7 @@ impl Kafka {
             let Some(partition) = self.partition(*index) else {
                 continue;
             };
+
             let mut disconnected = Vec::new();
             for follower in partition
                 .replicas
@@ -59,10 +60,12 @@ impl Kafka {
                     (FetchState::Idle, false) | (_, true) => {}
                 }
             }
+
             let now = self.now;
             let Some(partition) = self.partition_mut(*index) else {
                 continue;
             };
+
             for replica in partition
                 .replicas
                 .iter_mut()
@@ -71,6 +74,7 @@ impl Kafka {
                 replica.stop_fetching(now);
             }
         }
+
         for (id, (indexes, missing)) in beginning {
             let micros =
                 missing.saturating_mul(timing::MICROS_PER_S) / timing::CATCH_UP_RECORDS_PER_S;
@@ -100,6 +104,7 @@ impl Kafka {
             let Some(follower) = partition.replica(id).filter(due) else {
                 continue;
             };
+
             let source = partition
                 .fetch_source(follower)
                 .filter(|_| self.can_fetch(partition, follower));
@@ -110,6 +115,7 @@ impl Kafka {
                 }
                 continue;
             };
+
             self.append_writes_until_now(index);
             match self.copy_allowance(index, id, leader, &mut copied) {
                 CopyAllowance::All => self.finish_catch_up(index, id, leader),
@@ -122,6 +128,7 @@ impl Kafka {
                 }
             }
         }
+
         self.charge_quotas(id, &copied);
         throttled.extend(
             partly_copied
@@ -136,6 +143,7 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         let in_isr = partition.has_in_isr(leader, id);
         let source = partition
             .replica(leader)
@@ -143,12 +151,14 @@ impl Kafka {
         let Some((log, high_watermark)) = source else {
             return;
         };
+
         if let Some(replica) = partition.replica_mut(id) {
             replica.log.copy_from(&log);
             replica.high_watermark = high_watermark;
             replica.fetch_state = FetchState::CaughtUp;
             replica.caught_up_at = Some(now);
         }
+
         self.advance_high_watermark(index, leader);
         if !in_isr {
             self.request_isr_change(index, leader);
@@ -160,12 +170,14 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         let source = partition
             .replica(leader)
             .map(|replica| (replica.log.clone(), replica.high_watermark));
         let Some(((log, high_watermark), replica)) = source.zip(partition.replica_mut(id)) else {
             return;
         };
+
         let common = replica.log.common_records(&log);
         replica
             .log

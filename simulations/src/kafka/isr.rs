@@ -26,6 +26,7 @@ impl Partition {
         let Some(leading) = own.leader_state.as_ref() else {
             return Vec::new();
         };
+
         let lags = |member: &BrokerId| match self.replica(*member) {
             Some(follower) => {
                 // A former leader can have as many records as this one, but others.
@@ -40,6 +41,7 @@ impl Partition {
             // elected.
             None => own.log.end() != 0 && own.caught_up_at.is_none_or(|at| now.since(at) > lag_max),
         };
+
         leading
             .isr
             .iter()
@@ -71,6 +73,7 @@ impl Kafka {
         let Some(broker) = self.brokers.get(&id) else {
             return;
         };
+
         let blocked = self.link_to_active_controller(id) != Connectivity::Open
             || broker.disk == DiskState::Blocked
             || !broker.is_serving();
@@ -84,6 +87,7 @@ impl Kafka {
         {
             return;
         }
+
         let indexes = self
             .brokers
             .get_mut(&id)
@@ -96,9 +100,11 @@ impl Kafka {
                 changes.push((index, state));
             }
         }
+
         if changes.is_empty() {
             return;
         }
+
         let indexes: Vec<PartitionIndex> = changes.iter().map(|(index, _)| *index).collect();
         self.append_changes(changes, 0);
         // The leader learns the result from the response, before it reads the metadata log.
@@ -127,6 +133,7 @@ impl Kafka {
         if state.leader != Some(id) || state.leader_epoch != leading.epoch {
             return None;
         }
+
         let lagging = partition.lagging_followers(id, self.settings.replica_lag_max, self.now);
         let eligible = |member: &BrokerId| self.is_active(*member);
         let joins = |member: &BrokerId| {
@@ -140,10 +147,12 @@ impl Kafka {
             .chain(state.replicas.iter().filter(|member| joins(member)))
             .copied()
             .collect();
+
         if isr.iter().any(|member| !eligible(member)) {
             // INELIGIBLE_REPLICA: the leader asks again when it has newer metadata.
             return None;
         }
+
         PartitionChange::new(self, partition).with_isr(isr).build()
     }
 
@@ -153,15 +162,18 @@ impl Kafka {
             let Some(partition) = self.partition(index) else {
                 continue;
             };
+
             let Some(follower) = partition
                 .replica(id)
                 .filter(|replica| replica.fetch_state == FetchState::CaughtUp)
             else {
                 continue;
             };
+
             let Some(source) = partition.fetch_source(follower) else {
                 continue;
             };
+
             let outside_isr = source
                 .leader_state
                 .as_ref()
@@ -189,6 +201,7 @@ impl Kafka {
         if self.brokers.get(&id).is_none_or(blocked) {
             return;
         }
+
         let now = self.now;
         let lag_max = self.settings.replica_lag_max;
         for index in self.hosted(id) {
@@ -200,6 +213,7 @@ impl Kafka {
             {
                 continue;
             }
+
             self.append_writes_until_now(index);
             let lagging = self
                 .partition(index)

@@ -75,6 +75,7 @@ impl Log {
             .iter()
             .zip(ends)
             .filter(move |((_, start), end)| *start < to && from < *end);
+
         within
             .filter(move |_| from < to)
             .map(move |((epoch, start), _)| ((*start).max(from), *epoch))
@@ -96,6 +97,7 @@ impl Log {
             }
             None => self.epochs.get(other.epochs.len()).map(|(_, start)| *start),
         };
+
         fork.map_or(shorter, |fork| shorter.min(fork))
     }
 

@@ -67,6 +67,7 @@ impl Kafka {
                         },
                     );
                 }
+
                 let removed = |broker: &BrokerId| RemovedReplica {
                     partition: id,
                     broker: *broker,
@@ -78,6 +79,7 @@ impl Kafka {
                 self.recent_states.add_state(self.now, *index, before);
             }
         }
+
         self.changed_partitions.extend(
             changes
                 .iter()
@@ -89,6 +91,7 @@ impl Kafka {
             changes,
             deleted: gone,
         });
+
         let brokers: Vec<BrokerId> = self.brokers.keys().copied().collect();
         for id in brokers {
             let Some(broker) = self
@@ -98,6 +101,7 @@ impl Kafka {
             else {
                 continue;
             };
+
             broker.unapplied_metadata.push_back(Arc::clone(&batch));
             if broker.reading_metadata_since.is_some() {
                 self.schedule_apply(id, &batch);
@@ -122,6 +126,7 @@ impl Kafka {
                 .pop_front()
                 .map_or(self.metadata_log_end_before, |(_, end)| end);
         }
+
         self.recent_states.drop_expired(self.now);
     }
 
@@ -142,6 +147,7 @@ impl Kafka {
         if !self.brokers.values().any(needs_view) {
             return;
         }
+
         let before = self.topology();
         for broker in self
             .brokers
@@ -177,11 +183,13 @@ impl Kafka {
                 None => {}
             }
         }
+
         let work = scale(timing::LEADER_CHANGE_WORK, elected)
             .saturating_add(scale(timing::OTHER_CHANGE_WORK, others));
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
+
         let begins = read
             .plus(broker.metadata_delay)
             .max(broker.busy_until)
@@ -206,6 +214,7 @@ impl Kafka {
         if broker.unapplied_metadata.is_empty() {
             self.drop_stale_view(id);
         }
+
         let mut touched = Vec::new();
         for (index, state) in &batch.changes {
             let concerned = state.replicas.contains(&id)
@@ -217,6 +226,7 @@ impl Kafka {
                 touched.push(*index);
             }
         }
+
         batch
             .deleted
             .iter()
@@ -232,6 +242,7 @@ impl Kafka {
         let Some(broker) = self.brokers.get(&id) else {
             return;
         };
+
         let can = connected
             && broker.process == ProcessState::Running
             && broker.phase != BrokerPhase::Starting
@@ -284,6 +295,7 @@ impl Kafka {
                 });
             }
         };
+
         // Derive the delay from record and broker, so that repeated calls return the same position.
         let lag = |end: u64| {
             SimRng::new(end.rotate_left(17) ^ u64::from(id.0.unsigned_abs()))
@@ -296,6 +308,7 @@ impl Kafka {
             .rev()
             .map(known)
             .find(|(fetched, _)| *fetched <= self.now);
+
         let (fetched, end) = newest.unwrap_or((since, self.metadata_log_end_before));
         let fetched_ago = self.now.since(fetched).min(timing::METADATA_FETCH_WAIT);
         Some(FetchPosition {
@@ -315,6 +328,7 @@ impl Kafka {
         if self.changed_partitions.is_empty() && !self.brokers_or_topics_changed {
             return;
         }
+
         let brokers = self.topology_registrations();
         let topics = self.topology_topics();
         let topology = Arc::make_mut(&mut self.topology);
@@ -332,6 +346,7 @@ impl Kafka {
                 topology.partitions.remove(&partition.id);
             }
         }
+
         self.brokers_or_topics_changed = false;
     }
 
@@ -355,6 +370,7 @@ impl Kafka {
             let rack = self.brokers.get(id).and_then(|broker| broker.rack.clone());
             all.insert(*id, Registration { rack, state });
         }
+
         if self
             .brokers
             .keys()
@@ -372,6 +388,7 @@ impl Kafka {
                 all.entry(id).or_insert(missing);
             }
         }
+
         all
     }
 

@@ -106,6 +106,7 @@ impl Kafka {
             last_delivery: self.now,
             forwarded_at: None,
         };
+
         self.connections.insert(socket, connection);
         self.open_sockets.insert(connection_id, socket);
         let arrives = self
@@ -131,6 +132,7 @@ impl Kafka {
         let Some(connection) = self.connections.get_mut(&socket) else {
             return call;
         };
+
         connection.in_flight.push_back((call, request));
         connection.last_request_arrival = connection.last_request_arrival.max(earliest);
         let arrives = connection.last_request_arrival;
@@ -138,6 +140,7 @@ impl Kafka {
         if opened {
             self.schedule_at(arrives, ModelEvent::RequestArrived(socket));
         }
+
         call
     }
 
@@ -148,6 +151,7 @@ impl Kafka {
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
+
         connection
             .in_flight
             .retain(|(_, request)| request.changes_cluster());
@@ -158,6 +162,7 @@ impl Kafka {
             .serving
             .as_ref()
             .is_some_and(|(_, request)| request.changes_cluster());
+
         connection.received.truncate(usize::from(!busy));
         connection
             .in_flight
@@ -174,12 +179,14 @@ impl Kafka {
         let Some(connection) = self.connections.get(&socket) else {
             return;
         };
+
         if !matches!(
             connection.state,
             ConnectionState::Connecting | ConnectionState::ConnectingForRequest
         ) {
             return;
         }
+
         let connection_id = connection.id;
         let asked = connection.state == ConnectionState::Connecting;
         let path_state = self.path_state(connection_id);
@@ -187,14 +194,17 @@ impl Kafka {
             // The client keeps trying to connect until the path opens.
             return;
         }
+
         if path_state.connectivity == Connectivity::Cut
             || !self.is_listening(connection_id.endpoint)
         {
             return self.close_by_server(socket, timing::ONE_WAY);
         }
+
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
+
         connection.state = ConnectionState::Open;
         let call = connection.opened_by;
         let waiting = connection.in_flight.len();
@@ -218,6 +228,7 @@ impl Kafka {
         else {
             return;
         };
+
         if !self
             .path_state(connection_id)
             .connectivity
@@ -225,12 +236,14 @@ impl Kafka {
         {
             return;
         }
+
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
         if connection.state == ConnectionState::ClosedByServer {
             return;
         }
+
         if let Some((call, request)) = connection.in_flight.pop_front() {
             self.start_fault_at_failover(connection_id.endpoint, &request);
             self.connections
@@ -245,17 +258,20 @@ impl Kafka {
         let Some(connection) = self.connections.get(&socket) else {
             return;
         };
+
         if connection.serving.is_some()
             || self.process(connection.id.endpoint) != ProcessState::Running
         {
             return;
         }
+
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
         let Some((call, request)) = connection.received.pop_front() else {
             return;
         };
+
         connection.serving = Some((call, request.clone()));
         self.begin_request(socket, request);
     }
@@ -270,6 +286,7 @@ impl Kafka {
         else {
             return;
         };
+
         if self.process(connection_id.endpoint) == ProcessState::Stopped {
             self.postpone(
                 connection_id.endpoint,
@@ -277,6 +294,7 @@ impl Kafka {
             );
             return;
         }
+
         let lets_out = self
             .path_state(connection_id)
             .connectivity
@@ -287,6 +305,7 @@ impl Kafka {
         let Some((call, _)) = connection.serving.take() else {
             return;
         };
+
         match connection.state {
             ConnectionState::Open if lets_out => self.deliver_answer(socket, call, answer),
             ConnectionState::Open => connection.held_answers.push((call, answer)),
@@ -301,6 +320,7 @@ impl Kafka {
             | ConnectionState::ConnectingForRequest
             | ConnectionState::ClosedByServer => {}
         }
+
         self.serve_next(socket);
     }
 
@@ -312,6 +332,7 @@ impl Kafka {
         else {
             return;
         };
+
         let throttled_for = self.path_state(connection_id).throttle;
         self.deliver_event(
             socket,
@@ -332,6 +353,7 @@ impl Kafka {
         else {
             return;
         };
+
         let earliest = self
             .random_time_for(socket, timing::ONE_WAY)
             .plus(self.path_state(connection_id).delay);
@@ -353,6 +375,7 @@ impl Kafka {
         let Some(connection) = self.connections.get(&socket) else {
             return;
         };
+
         let connection_id = connection.id;
         let call = connection.opened_by;
         let state = connection.state;
@@ -367,6 +390,7 @@ impl Kafka {
                 return;
             }
         };
+
         let connectivity = self.path_state(connection_id).connectivity;
         if matches!(connectivity, Connectivity::Frozen(_)) && !connectivity.delivers_answers() {
             if let Some(connection) = self.connections.get_mut(&socket) {
@@ -375,11 +399,13 @@ impl Kafka {
             }
             return;
         }
+
         let at = self.random_time_for(socket, range).max(last_delivery);
         self.connections.remove(&socket);
         if self.open_sockets.get(&connection_id) == Some(&socket) {
             self.open_sockets.remove(&connection_id);
         }
+
         self.deliveries.push(Delivery {
             at,
             connection: connection_id,
@@ -398,6 +424,7 @@ impl Kafka {
         if connectivity == before {
             return;
         }
+
         let on_path = self
             .connections
             .iter()
@@ -418,6 +445,7 @@ impl Kafka {
         let Some(connection) = self.connections.get_mut(&socket) else {
             return;
         };
+
         match connection.state {
             ConnectionState::ClosedByServer if connectivity.delivers_answers() => {
                 return self.close_by_server(socket, timing::ONE_WAY);
@@ -430,6 +458,7 @@ impl Kafka {
             | ConnectionState::ClosedByClient
             | ConnectionState::ClosedByServer => {}
         }
+
         let waiting = if connectivity.delivers_requests() {
             connection.in_flight.len()
         } else {
@@ -440,6 +469,7 @@ impl Kafka {
         } else {
             Vec::new()
         };
+
         for (call, answer) in held_answers {
             self.deliver_answer(socket, call, answer);
         }

@@ -46,6 +46,7 @@ impl PartitionState {
             self.leader = change.leader;
             self.leader_epoch = LeaderEpoch(self.leader_epoch.0.saturating_add(1));
         }
+
         self.partition_epoch = self.partition_epoch.saturating_add(1);
         self
     }
@@ -130,6 +131,7 @@ impl<'a> PartitionChange<'a> {
             .filter(|broker| !present.contains(broker))
             .copied()
             .collect();
+
         self.next.replicas = wanted.iter().chain(&removing).copied().collect();
         if !adding.is_empty() {
             self.next.adding = adding.into_iter().collect();
@@ -137,6 +139,7 @@ impl<'a> PartitionChange<'a> {
         if !removing.is_empty() {
             self.next.removing = removing.into_iter().collect();
         }
+
         self
     }
 
@@ -153,6 +156,7 @@ impl<'a> PartitionChange<'a> {
         self.complete_reassignment();
         self.update_elr();
         let elected = self.elect();
+
         // The leader epoch also rises if replicas were removed, so that they notice it.
         let epoch_rises = elected != self.old.leader
             || self
@@ -163,6 +167,7 @@ impl<'a> PartitionChange<'a> {
         if self.next.isr.is_empty() && !self.kafka.settings.elr {
             self.next.isr.clone_from(&self.old.isr);
         }
+
         self.next.leader = elected;
         self.update_last_known_leader();
         if epoch_rises {
@@ -171,6 +176,7 @@ impl<'a> PartitionChange<'a> {
         if self.next == *self.old {
             return None;
         }
+
         self.next.partition_epoch = self.old.partition_epoch.saturating_add(1);
         Some(self.next)
     }
@@ -179,6 +185,7 @@ impl<'a> PartitionChange<'a> {
         if !self.next.is_reassigning() {
             return;
         }
+
         let without_removed = |list: &[BrokerId]| -> Vec<BrokerId> {
             list.iter()
                 .filter(|broker| !self.next.removing.contains(broker))
@@ -188,6 +195,7 @@ impl<'a> PartitionChange<'a> {
         let isr = without_removed(&self.next.isr);
         let replicas = without_removed(&self.next.replicas);
         let all_of = |wanted: &[BrokerId]| wanted.iter().all(|broker| isr.contains(broker));
+
         let before = self
             .next
             .replicas
@@ -203,6 +211,7 @@ impl<'a> PartitionChange<'a> {
                 all_of(&self.next.adding) && (before <= replicas.len() || all_of(&replicas))
             }
         };
+
         if !isr.is_empty() && complete {
             self.next.isr = isr;
             self.next.replicas = replicas;
@@ -219,12 +228,14 @@ impl<'a> PartitionChange<'a> {
         if !self.kafka.settings.elr {
             return;
         }
+
         // Kafka uses the old number of replicas here, and keeps replicas that are being removed.
         // The recordings of `remove-to-one` show it.
         if self.old.min_isr(self.min_isr) <= self.next.isr.len() {
             self.next.elr.clear();
             return;
         }
+
         let mut candidates: Vec<BrokerId> =
             self.old.elr.iter().chain(&self.old.isr).copied().collect();
         candidates.sort_unstable();
@@ -256,6 +267,7 @@ impl<'a> PartitionChange<'a> {
                 .find(|broker| change.may_lead(*broker))
         };
         let present = self.old.leader.filter(|leader| self.may_lead(*leader));
+
         let first = self
             .next
             .replicas
@@ -266,6 +278,7 @@ impl<'a> PartitionChange<'a> {
             Election::Preferred => first.or(present).or_else(|| first_valid(self)),
             Election::Online | Election::Unclean => present.or_else(|| first_valid(self)),
         };
+
         if let Some(elected) = elected {
             if self.next.isr.is_empty() {
                 self.next.isr = vec![elected];
@@ -273,6 +286,7 @@ impl<'a> PartitionChange<'a> {
             }
             return Some(elected);
         }
+
         let unclean = self.last_known_leader().or_else(|| {
             let mut living = self
                 .next
@@ -282,6 +296,7 @@ impl<'a> PartitionChange<'a> {
                 .filter(|broker| self.is_acceptable(*broker));
             living.next().filter(|_| self.election == Election::Unclean)
         })?;
+
         self.next.isr = vec![unclean];
         self.next.elr.clear();
         Some(unclean)

@@ -33,6 +33,7 @@ impl Kafka {
         else {
             return;
         };
+
         let leads = self
             .index_at_broker(id, partition)
             .filter(|index| self.leads(*index, id));
@@ -43,6 +44,7 @@ impl Kafka {
                 timing::PING_WORK,
             );
         };
+
         if self
             .brokers
             .get(&id)
@@ -50,6 +52,7 @@ impl Kafka {
         {
             return self.wait_for_disk(socket, id);
         }
+
         self.append_writes_until_now(index);
         if acks == Acks::All
             && !self
@@ -62,11 +65,13 @@ impl Kafka {
                 timing::PING_WORK,
             );
         }
+
         let Some((offset, leader_epoch)) =
             self.append_records(index, id, record, preceding_records)
         else {
             return;
         };
+
         match acks {
             Acks::Leader => {
                 self.add_unreplicated(index, id, u64::from(preceding_records).saturating_add(1));
@@ -95,6 +100,7 @@ impl Kafka {
                 );
             }
         }
+
         self.schedule_replication(index, id);
     }
 
@@ -148,6 +154,7 @@ impl Kafka {
         let Some(leading) = self.leader_state_mut(index, id) else {
             return;
         };
+
         let Some(at) = leading
             .delayed_produces
             .iter()
@@ -155,6 +162,7 @@ impl Kafka {
         else {
             return;
         };
+
         let waiting = leading.delayed_produces.remove(at);
         self.answer(
             waiting.socket,
@@ -177,6 +185,7 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         partition.advance_high_watermark(id, common);
         let Some(replica) = partition.replica_mut(id) else {
             return;
@@ -187,6 +196,7 @@ impl Kafka {
         if leading.delayed_produces.is_empty() {
             return;
         }
+
         let leader_epoch = leading.epoch;
         let (done, left) = std::mem::take(&mut leading.delayed_produces)
             .into_iter()
@@ -200,6 +210,7 @@ impl Kafka {
         else {
             return;
         };
+
         let log = replica.log.clone();
         self.note_acknowledged(index, &log, newest);
         for waiting in done {
@@ -222,6 +233,7 @@ impl Kafka {
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         let common = partition.acknowledged_log.common_records(log);
         let acked = partition.acknowledged_log.end();
         if common < acked.min(newest) {

@@ -55,6 +55,7 @@ impl Kafka {
             self.active_controller = None;
             return;
         }
+
         let able: Vec<ControllerId> = self
             .controllers
             .keys()
@@ -64,10 +65,12 @@ impl Kafka {
         let Some(winner) = self.controller_election_rng.choose(&able).copied() else {
             return;
         };
+
         self.active_controller = Some(winner);
         self.quorum_epoch = QuorumEpoch(self.quorum_epoch.0.saturating_add(1));
         let now = self.now;
         self.controller_active_since = now;
+
         // A new active controller does not know the last heartbeats, so it restarts every session.
         self.registrations
             .values_mut()
@@ -86,6 +89,7 @@ impl Kafka {
         else {
             return;
         };
+
         match controller.process {
             ProcessState::Running => {
                 controller.following_since = Some(now);
@@ -104,6 +108,7 @@ impl Kafka {
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
+
         let heartbeat_overdue = std::mem::take(&mut broker.heartbeat_overdue);
         let has_isr_changes = !broker.pending_isr_changes.is_empty();
         if heartbeat_overdue {
@@ -139,6 +144,7 @@ impl Kafka {
             .min();
         let expired = oldest.filter(|(contact, _)| contact.plus(session) <= self.now);
         let controller_works = self.working_controller().is_some();
+
         let next = match (expired.filter(|_| controller_works), self.version, oldest) {
             (Some((_, id)), _, _) => {
                 self.fence(id);
@@ -151,6 +157,7 @@ impl Kafka {
                 .max(timing::SESSION_RECHECK),
             (None, _, _) => self.session_check_interval(),
         };
+
         self.schedule_controller_task(next, ControllerTask::CheckSessions);
     }
 
@@ -167,6 +174,7 @@ impl Kafka {
         if self.working_controller().is_none() {
             return;
         }
+
         let mut changes = Vec::new();
         for index in self.existing_partitions() {
             let Some(partition) = self.partition(index) else {
@@ -181,6 +189,7 @@ impl Kafka {
                 break;
             }
         }
+
         if !changes.is_empty() {
             self.append_changes(changes, 0);
         }
@@ -209,6 +218,7 @@ impl Kafka {
             log_end: Offset(self.metadata_log_end),
             fetched_ago: Duration::ZERO,
         };
+
         let others = || self.controllers.keys().copied().filter(|id| *id != leader);
         let position = |id| self.voter_position(id, caught_up);
         Answer::Quorum(Quorum {

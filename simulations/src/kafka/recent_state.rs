@@ -69,6 +69,7 @@ impl RecentStates {
                 self.states.remove(&index);
             }
         }
+
         while self
             .stale_views
             .front()

@@ -38,14 +38,17 @@ impl Kafka {
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
+
         if broker.disk == DiskState::Blocked {
             // A broker with a blocked disk hangs while it reads its logs.
             let again = self.now.plus(timing::NO_OP_INTERVAL);
             return self.schedule_broker_task(again, id, BrokerTask::Register(attempt));
         }
+
         if broker.phase != BrokerPhase::Starting {
             return;
         }
+
         let incarnation = broker.incarnation;
         let unclean = broker.last_shutdown == Shutdown::Unclean;
         let connected = self.link_to_active_controller(id) == Connectivity::Open;
@@ -60,6 +63,7 @@ impl Kafka {
                 BrokerTask::Register(attempt.saturating_add(1)),
             );
         }
+
         let removes_from_elr = self.version != Version::V3_9 && self.settings.elr;
         // Registration fences the broker. If its old registration was not fenced yet, this removes
         // it from every ISR.
@@ -72,6 +76,7 @@ impl Kafka {
             (false, true) => self.changes_without(id, IsrRemoval::Fenced),
             (false, false) => Vec::new(),
         };
+
         self.save_stale_views();
         let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
         let registration = BrokerRegistration {
@@ -82,12 +87,14 @@ impl Kafka {
             last_heartbeat: self.now,
             metadata_read_to: 0,
         };
+
         self.registrations.insert(id, registration);
         self.append_changes(changes, 1);
         if let Some(broker) = self.brokers.get_mut(&id) {
             broker.epoch = Some(epoch);
             broker.phase = BrokerPhase::CatchingUp;
         }
+
         self.update_metadata_reading(id, timing::RESUME_DELAY);
         let at = self.random_time(timing::METADATA_LOAD);
         self.schedule_broker_task(at, id, BrokerTask::FinishStartup);
@@ -116,6 +123,7 @@ impl Kafka {
         else {
             return false;
         };
+
         let active = self.now
             < registration
                 .last_heartbeat
@@ -136,6 +144,7 @@ impl Kafka {
             let again = self.now.plus(timing::NO_OP_INTERVAL);
             return self.schedule_broker_task(again, id, BrokerTask::FinishStartup);
         }
+
         broker.phase = BrokerPhase::Serving;
         broker.unapplied_metadata.clear();
         broker.last_shutdown = Shutdown::Unclean;
@@ -149,6 +158,7 @@ impl Kafka {
                 self.drop_replica(index, id);
             }
         }
+
         let mut own = Vec::new();
         for index in self.existing_partitions() {
             let Some(state) = self
@@ -162,6 +172,7 @@ impl Kafka {
                 own.push(index);
             }
         }
+
         self.update_fetching(&own, timing::FIRST_FETCH);
         let first_heartbeat = self.random_time(timing::HEARTBEAT);
         self.schedule_broker_task(first_heartbeat, id, BrokerTask::SendHeartbeat);
@@ -178,6 +189,7 @@ impl Kafka {
         if broker.phase != BrokerPhase::Serving {
             return;
         }
+
         let received = controller_works && link.delivers_requests();
         if !received || !link.delivers_answers() {
             broker.heartbeat_overdue = true;
@@ -185,6 +197,7 @@ impl Kafka {
             let next = self.now.plus(interval);
             self.schedule_broker_task(next, id, BrokerTask::SendHeartbeat);
         }
+
         if received {
             self.receive_heartbeat(id);
         }
@@ -196,6 +209,7 @@ impl Kafka {
         let read_to = self
             .metadata_position(id)
             .map_or(0, |position| position.log_end.0);
+
         // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
         let Some(registration) = self
             .registrations
@@ -204,6 +218,7 @@ impl Kafka {
         else {
             return;
         };
+
         registration.last_heartbeat = now;
         registration.metadata_read_to = read_to;
         let registered_at = u64::try_from(registration.epoch.0).unwrap_or(0);
@@ -220,6 +235,7 @@ impl Kafka {
         if let Some(registration) = self.registrations.get_mut(&id) {
             registration.fence = FenceState::Unfenced;
         }
+
         let mut changes = Vec::new();
         for index in self.existing_partitions() {
             let Some(partition) = self
@@ -231,6 +247,7 @@ impl Kafka {
             let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             changes.extend(change.build().map(|state| (index, state)));
         }
+
         self.append_changes(changes, 1);
         let shown = self.random_time(timing::ISR_EXPANSION);
         self.schedule_broker_task(shown, id, BrokerTask::AnnounceCaughtUp);
@@ -290,11 +307,13 @@ impl Kafka {
             let Some(partition) = self.partition(index) else {
                 continue;
             };
+
             let state = &partition.state;
             let eligible = reason != IsrRemoval::Fenced && state.elr.contains(&id);
             if !state.isr.contains(&id) && !eligible {
                 continue;
             }
+
             let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             let change = match reason {
                 // An unregistered broker stays in the ELR if the ISR is below its minimum, and can
@@ -304,6 +323,7 @@ impl Kafka {
             };
             changes.extend(change.build().map(|state| (index, state)));
         }
+
         changes
     }
 
@@ -314,11 +334,13 @@ impl Kafka {
         let Some(broker) = self.brokers.get(&id) else {
             return;
         };
+
         let link = self.link_to_active_controller(id);
         let epoch = broker.epoch;
         if link != Connectivity::Open || self.working_controller().is_none() {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
+
         self.save_stale_views();
         let now = self.now;
         let Some(registration) = self
@@ -329,6 +351,7 @@ impl Kafka {
             // An unregistered broker never gets permission.
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         };
+
         registration.last_heartbeat = now;
         if registration.shutdown == ControlledShutdown::NotRequested {
             registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
@@ -343,15 +366,18 @@ impl Kafka {
             if let Some(registration) = self.registrations.get_mut(&id) {
                 registration.shutdown = ControlledShutdown::RequestedAt(end);
             }
+
             return self.schedule_broker_task(
                 now.plus(timing::SHUTDOWN_RETRY),
                 id,
                 BrokerTask::RequestShutdown,
             );
         }
+
         let ControlledShutdown::RequestedAt(end) = registration.shutdown else {
             return;
         };
+
         if self
             .registrations
             .values()
@@ -359,9 +385,11 @@ impl Kafka {
         {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
+
         if let Some(registration) = self.registrations.get_mut(&id) {
             registration.fence = FenceState::Fenced;
         }
+
         self.append_changes(Vec::new(), 1);
         let exit = self.random_time(timing::PROCESS_EXIT);
         self.schedule_broker_task(exit, id, BrokerTask::Exit);

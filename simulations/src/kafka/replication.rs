@@ -114,17 +114,20 @@ impl Kafka {
         let Some(partition) = self.partition(index) else {
             return;
         };
+
         let flow = partition.write_rate;
         let span = now.since(partition.written_until);
         if flow == super::spec::WriteRate::default() || span.is_zero() {
             return;
         }
+
         let serving = self.writable_leader(partition);
         let accepts_acks_all =
             serving.is_some_and(|(leader, all)| all || self.accepts_acks_all(partition, leader));
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         partition.written_until = now;
         let Some((leader, all)) = serving else { return };
         let committed = if all {
@@ -134,6 +137,7 @@ impl Kafka {
         };
         let acknowledged_by_leader =
             whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
+
         // A follower can have stopped after it had copied the record that waits. The clients' next
         // one shows that it lags.
         let log_end =
@@ -145,6 +149,7 @@ impl Kafka {
                 .isr
                 .iter()
                 .all(|member| log_end(member) == log_end(&leader));
+
         if let Some(replica) = partition.replica_mut(leader) {
             // Clients have sent one `acks=all` record, which the leader has written. From now on, a
             // follower that does not fetch lags.
@@ -158,15 +163,18 @@ impl Kafka {
                     .saturating_add(u64::from(adds_waiting_record)),
             );
         }
+
         if !all {
             // The records with `acks=1`. The waiting `acks=all` record comes before them and is not
             // acknowledged.
             self.add_unreplicated(index, leader, acknowledged_by_leader);
         }
+
         self.throttle_outside_isr(index, leader);
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
+
         partition.copy_to_followers(leader);
         if all {
             let Some(replica) = partition.replica_mut(leader) else {
@@ -190,6 +198,7 @@ impl Kafka {
         let Some((leader, true)) = self.writable_leader(partition) else {
             return known;
         };
+
         let mut carried = partition.partial_records.0;
         let flowed = whole_records(
             &mut carried,
@@ -240,6 +249,7 @@ impl Kafka {
         if !self.accepts_acks_all(partition, leader) || partition.in_sync_end(leader).is_none() {
             return outage(Acks::All, None);
         }
+
         let until = self.high_watermark_held_until(partition, leader, at)?;
         outage(Acks::All, Some(until))
     }
@@ -257,6 +267,7 @@ impl Kafka {
             .leader_state
             .as_ref()
             .filter(|leading| leading.epoch == partition.state.leader_epoch)?;
+
         Some(leader).filter(|_| link == Connectivity::Open)
     }
 
@@ -288,21 +299,25 @@ impl Kafka {
             }
             return;
         }
+
         if !hosts {
             self.add_replica(index, id, state);
         }
         if state.leader == Some(id) {
             return self.become_leader(index, id, state);
         }
+
         let now = self.now;
         let Some(replica) = self.replica_mut(index, id) else {
             return;
         };
+
         if replica.applied_state.leader_epoch != state.leader_epoch
             || replica.leader_state.is_some()
         {
             replica.stop_fetching(now);
         }
+
         replica.applied_state = Arc::clone(state);
         let waiting = replica
             .leader_state
@@ -327,6 +342,7 @@ impl Kafka {
         let Some(replica) = partition.replica_mut(id) else {
             return;
         };
+
         replica.applied_state = Arc::clone(state);
         match replica
             .leader_state
@@ -341,6 +357,7 @@ impl Kafka {
                 let epoch = state.leader_epoch;
                 replica.leader_state = Some(Box::new(LeaderState::new(state)));
                 let log = replica.log.clone();
+
                 // The lag of each follower is measured anew (`Partition.resetReplicaState`).
                 let since = |id: BrokerId| state.isr.contains(&id).then_some(now);
                 partition
@@ -350,6 +367,7 @@ impl Kafka {
                 let common = partition.acknowledged_log.common_records(&log);
                 let acked = partition.acknowledged_log.end();
                 let id = partition.id;
+
                 if common < acked && partition.state.leader_epoch == epoch {
                     partition.acknowledged_log = partition.acknowledged_log.truncated(common);
                     self.lost_ranges.push(LostRange {
@@ -359,6 +377,7 @@ impl Kafka {
                         at: now,
                     });
                 }
+
                 self.count_lost_unreplicated(index, epoch, &log);
                 self.reject_produces(
                     before
@@ -367,6 +386,7 @@ impl Kafka {
                 );
             }
         }
+
         self.advance_high_watermark(index, id);
         self.check_isr_expansion(index, id);
     }
@@ -380,6 +400,7 @@ impl Kafka {
         let Some(own) = partition.replica(leader) else {
             return;
         };
+
         let mut caught_up = partition
             .replicas
             .iter()
@@ -397,6 +418,7 @@ impl Kafka {
         let Some(partition) = self.partitions.get_mut(index.0) else {
             return;
         };
+
         let Some(at) = partition
             .replicas
             .iter()
@@ -404,6 +426,7 @@ impl Kafka {
         else {
             return;
         };
+
         let replica = partition.replicas.remove(at);
         self.reject_produces(
             replica
@@ -480,6 +503,7 @@ impl Partition {
         else {
             return;
         };
+
         // Take the leader out of the list, so that its log can be read while the others are
         // changed.
         let own = self.replicas.swap_remove(at);
@@ -489,6 +513,7 @@ impl Partition {
                 follower.high_watermark = own.high_watermark;
             }
         }
+
         self.replicas.push(own);
     }
 }

@@ -50,6 +50,7 @@ impl Kafka {
         else {
             return;
         };
+
         if self
             .path_state(connection_id)
             .denied
@@ -62,6 +63,7 @@ impl Kafka {
             };
             return self.answer(socket, Answer::Error(code), timing::PING_WORK);
         }
+
         match connection_id.endpoint {
             Endpoint::Broker(id) => self.begin_broker_request(socket, id, request),
             Endpoint::Controller(id) => self.begin_controller_request(socket, id, request),
@@ -188,6 +190,7 @@ impl Kafka {
         {
             return self.wait_for_disk(socket, broker);
         }
+
         let active = self.active_controller == Some(id);
         match request {
             ClusterRequest::ApiVersions => self.answer(
@@ -254,6 +257,7 @@ impl Kafka {
                     BrokerState::Fenced => includes_fenced.then_some((*id, BrokerState::Fenced)),
                     BrokerState::Unregistered | BrokerState::Unknown => None,
                 });
+
         Reply::Cluster {
             registered: registered.collect(),
             includes_fenced,
@@ -288,6 +292,7 @@ impl Kafka {
                 .filter_map(|index| self.log_end(id, index))
                 .collect();
         }
+
         let end = |partition: &PartitionId| {
             let index = self.index_at_broker(id, *partition);
             let known = index.and_then(|index| self.log_end(id, index));
@@ -334,6 +339,7 @@ impl Kafka {
         {
             return self.wait_for_disk(socket, id);
         }
+
         let cordoned = (self.version >= Version::V4_3).then(|| self.is_cordoned(id));
         let mut dirs = LogDirs {
             cordoned,
@@ -351,6 +357,7 @@ impl Kafka {
                 );
             }
         }
+
         self.answer(socket, Answer::LogDirs(dirs), timing::LOCAL_WORK);
     }
 

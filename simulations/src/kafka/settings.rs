@@ -39,10 +39,12 @@ impl Kafka {
             }
             outcomes.insert(*owner, result.err());
         }
+
         let refusal = outcomes.values().next().copied().flatten();
         if let Some(code) = refusal.filter(|_| outcomes.values().all(Option::is_some)) {
             return Err(code);
         }
+
         let records = settings
             .values()
             .map(BTreeMap::len)
@@ -61,6 +63,7 @@ impl Kafka {
             .get(MIN_ISR)
             .map(|value| parse_min_isr(value))
             .transpose()?;
+
         let assignment = ReplicaAssignment::Explicit(replicas.to_vec());
         let (id, records) = self.create_topic(&NewTopic {
             name: name.text().to_owned(),
@@ -85,6 +88,7 @@ impl Kafka {
         if let Some(value) = values.get(THROTTLED_FOLLOWERS) {
             throttled.follower = parse_selection(value.as_deref())?;
         }
+
         let changes_throttle = throttled != topic.throttled_replicas;
         if let Some(value) = values.get(MIN_ISR) {
             let min_isr = value.as_deref().map(parse_min_isr).transpose()?;
@@ -93,6 +97,7 @@ impl Kafka {
         if changes_throttle {
             self.set_throttled_replicas(id, &throttled)?;
         }
+
         Ok(())
     }
 
@@ -100,6 +105,7 @@ impl Kafka {
         if !self.registrations.contains_key(&id) {
             return Err(ResponseError::BrokerIdNotRegistered);
         }
+
         let before = self
             .brokers
             .get(&id)
@@ -112,6 +118,7 @@ impl Kafka {
                 .map(|text| text.parse().map_err(|_not| ResponseError::InvalidConfig))
                 .transpose()
         };
+
         if let Some(value) = values.get(LEADER_RATE) {
             rates.leader_bytes_per_s = parse(value)?;
         }
@@ -121,6 +128,7 @@ impl Kafka {
         if rates != before {
             self.set_throttle_rates(id, rates)?;
         }
+
         Ok(())
     }
 
@@ -138,6 +146,7 @@ impl Kafka {
             (LEADER_RATE, rates.leader_bytes_per_s),
             (FOLLOWER_RATE, rates.follower_bytes_per_s),
         ];
+
         let rates = rates
             .into_iter()
             .filter_map(|(name, rate)| Some((name.to_owned(), rate?.to_string())));
@@ -148,6 +157,7 @@ impl Kafka {
                 .map(|(name, selection)| (name.to_owned(), selection_text(selection)))
                 .into()
         };
+
         (
             rates.collect(),
             self.catalogue

@@ -156,6 +156,7 @@ impl ClusterSpec {
             id: BrokerId(i32::from(id)),
             rack: Some(rack(i32::from(id))),
         };
+
         Self {
             cluster: ClusterId("simulated".to_owned()),
             start: Timestamp(0),

@@ -76,6 +76,7 @@ impl Quota {
             {
                 sum = sum.saturating_sub(*bytes);
             }
+
             let Some(needs) = sum
                 .saturating_mul(timing::MICROS_PER_S)
                 .checked_div(left)
@@ -85,9 +86,11 @@ impl Quota {
                 // setting changes.
                 return Some(now.plus(timing::QUOTA_WINDOW));
             };
+
             if needs <= self.counted_for(at) {
                 return Some(at);
             }
+
             let enough = self
                 .counting_since
                 .plus(needs.saturating_sub(timing::QUOTA_HEAD_START));
@@ -97,6 +100,7 @@ impl Quota {
             let in_time = Some(enough).filter(|_| needs <= timing::QUOTA_WINDOW);
             at = in_time.into_iter().chain(forgotten).min().unwrap_or(at);
         }
+
         Some(at)
     }
 
@@ -250,6 +254,7 @@ impl Kafka {
         let Some(source) = partition.replica(leader) else {
             return;
         };
+
         if source
             .leader_state
             .as_ref()
@@ -257,6 +262,7 @@ impl Kafka {
         {
             return;
         }
+
         if self
             .brokers
             .get(&leader)
@@ -266,6 +272,7 @@ impl Kafka {
             // the request is refused.
             return;
         }
+
         let needs_throttle = |replica: &&Replica| {
             replica.is_caught_up_with(leader, source)
                 && !partition.has_in_isr(leader, replica.broker)
@@ -278,6 +285,7 @@ impl Kafka {
             .filter(needs_throttle)
             .map(|replica| replica.broker)
             .collect();
+
         for id in needs_throttle {
             self.throttle_until(id, &BTreeMap::from([(index, self.now)]));
         }
@@ -298,6 +306,7 @@ impl Kafka {
         let Some((source, follower)) = partition.replica(leader).zip(partition.replica(id)) else {
             return CopyAllowance::All;
         };
+
         let missing = source.log.end().saturating_sub(follower.log.end());
         let held = self
             .throttled_until(partition, id, source)
@@ -308,6 +317,7 @@ impl Kafka {
         if self.now < opens {
             return CopyAllowance::NotBefore(opens);
         }
+
         let copied_from_leader = copied.0.entry(leader).or_default();
         let room = timing::FETCH_BYTES_MAX
             .saturating_sub(*copied_from_leader)
@@ -329,6 +339,7 @@ impl Kafka {
                 broker.quotas.leader.charge(*bytes, now);
             }
         }
+
         let all = copied
             .0
             .values()
@@ -362,6 +373,7 @@ impl Kafka {
                     0
                 }
             });
+
             let fetched = self.steady_bytes_per_s(id, |per_s, partition, throttled| {
                 let caught_up = partition
                     .replica(id)
@@ -372,6 +384,7 @@ impl Kafka {
                     0
                 }
             });
+
             if let Some(broker) = self.brokers.get_mut(&id) {
                 broker.quotas.leader.steady_bytes_per_s =
                     sent.saturating_add(timing::IDLE_FETCH_BYTES_PER_S);
@@ -389,6 +402,7 @@ impl Kafka {
         let Some(broker) = self.brokers.get(&id) else {
             return 0;
         };
+
         let partitions = broker
             .hosted
             .iter()
@@ -402,6 +416,7 @@ impl Kafka {
             self.throttled_replicas(partition.id)
                 .map_or(0, |throttled| counts(per_s, partition, throttled))
         };
+
         partitions.map(flow).fold(0, u64::saturating_add)
     }
 
@@ -417,14 +432,17 @@ impl Kafka {
             let Some(partition) = self.partition_mut(*index) else {
                 continue;
             };
+
             let leader = partition.state.leader;
             let Some(replica) = partition.replica_mut(id) else {
                 continue;
             };
+
             let before = std::mem::replace(&mut replica.fetch_state, FetchState::Throttled(*until));
             if before == FetchState::CaughtUp {
                 replica.caught_up_at = Some(now);
             }
+
             // The leader's high watermark waits for this follower until this time (see
             // `high_watermark_held_until`). No event marks the end, so schedule one at that time
             // and one just after it.
@@ -448,6 +466,7 @@ impl Kafka {
                 );
             }
         }
+
         for at in throttled.values().copied().collect::<BTreeSet<_>>() {
             self.schedule_broker_task(at, id, BrokerTask::ContinueCatchUp);
         }
@@ -478,11 +497,13 @@ impl Kafka {
                 let Some(partition) = self.partition(index) else {
                     continue;
                 };
+
                 let waits =
                     |replica: &&Replica| matches!(replica.fetch_state, FetchState::Throttled(_));
                 let Some(follower) = partition.replica(id).filter(waits) else {
                     continue;
                 };
+
                 let source = partition.fetch_source(follower);
                 if source.is_some_and(|source| self.is_throttled(partition, id, source)) {
                     throttled.insert(index, at);
@@ -490,12 +511,14 @@ impl Kafka {
                     unthrottled.push(index);
                 }
             }
+
             self.throttle_until(id, &throttled);
             for index in &unthrottled {
                 if let Some(replica) = self.replica_mut(*index, id) {
                     replica.fetch_state = FetchState::Idle;
                 }
             }
+
             self.update_fetching(&unthrottled, timing::FIRST_FETCH);
         }
     }

@@ -193,6 +193,7 @@ impl Truth<'_> {
         let Some(index) = self.kafka.catalogue.partitions.get(&id).copied() else {
             return true;
         };
+
         let may_contain =
             |state: &PartitionState| state.isr.is_empty() || state.isr.contains(&broker);
         if self
@@ -202,6 +203,7 @@ impl Truth<'_> {
         {
             return true;
         }
+
         let may_contain_in_view =
             |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
         let mut views = self
@@ -391,6 +393,7 @@ impl Truth<'_> {
         let Some(partition) = self.find(id) else {
             return Vec::new();
         };
+
         let Some(log) = partition
             .state
             .leader
@@ -399,6 +402,7 @@ impl Truth<'_> {
         else {
             return Vec::new();
         };
+
         let kept = partition
             .records
             .iter()

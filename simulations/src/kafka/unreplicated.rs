@@ -23,6 +23,7 @@ impl Kafka {
         let Some(leading) = replica.leader_state.as_ref().filter(|_| records != 0) else {
             return;
         };
+
         let epoch = leading.epoch;
         let to = replica.log.end();
         let newer = |other: &Replica| {
@@ -37,6 +38,7 @@ impl Kafka {
             self.lost_unreplicated = self.lost_unreplicated.saturating_add(records);
             return;
         }
+
         let from = to.saturating_sub(records);
         match partition
             .unreplicated
@@ -61,6 +63,7 @@ impl Kafka {
         let Some(partition) = self.partitions.get_mut(index.0).filter(newest) else {
             return;
         };
+
         for range in &mut partition.unreplicated {
             let kept = log
                 .epoch_end(range.epoch)
@@ -70,6 +73,7 @@ impl Kafka {
                 .saturating_add(range.to.saturating_sub(kept));
             range.to = kept;
         }
+
         partition.unreplicated.retain(|range| range.from < range.to);
     }
 
@@ -84,6 +88,7 @@ impl Kafka {
             if records == 0 {
                 continue;
             }
+
             self.append_writes_until_now(index);
             let serving = self
                 .partition(index)
@@ -94,6 +99,7 @@ impl Kafka {
             if let Some(replica) = self.replica_mut(index, id) {
                 replica.log.append(records);
             }
+
             self.add_unreplicated(index, id, records);
         }
     }
@@ -112,6 +118,7 @@ impl Partition {
         if self.unreplicated.is_empty() {
             return;
         }
+
         let Some(replica) = self
             .replicas
             .iter()
@@ -119,6 +126,7 @@ impl Partition {
         else {
             return;
         };
+
         let has = |range: &UnreplicatedRange| {
             replica.log.epoch_at(range.to.saturating_sub(1)) == Some(range.epoch)
         };

@@ -61,6 +61,7 @@ impl ActuatorTest {
             sent: Vec::new(),
             operations: 0,
         };
+
         let client = std::sync::Arc::clone(&bench.actuator.client);
         bench
             .actuator
@@ -81,6 +82,7 @@ impl ActuatorTest {
             &mut out,
         );
         action(&mut self.actuator, &mut context);
+
         for one in out {
             match one {
                 ProcessOutput::Schedule(at, ProcessInput::KafkaTimer(call)) => {
@@ -111,6 +113,7 @@ impl ActuatorTest {
             let Some(next) = next.filter(|next| *next <= end) else {
                 break;
             };
+
             self.now = self.now.max(next);
             self.kafka.advance(self.now);
             if let Some(place) = self
@@ -125,6 +128,7 @@ impl ActuatorTest {
                 self.give(|actuator, context| actuator.on_timer(context, call));
             }
         }
+
         self.now = end;
         self.kafka.advance(end);
     }
@@ -204,6 +208,7 @@ impl ActuatorTest {
             if to == now.replicas {
                 to.swap(1, 2);
             }
+
             let new_leader = now.leader.filter(|leader| *leader != ONE).unwrap_or(to[0]);
             now.replicas.contains(&ONE).then(|| Move {
                 partitions: [id].into_iter().collect(),
@@ -214,6 +219,7 @@ impl ActuatorTest {
                 new_leader,
             })
         });
+
         Action::RemoveFromIsr {
             broker: ONE,
             moves: moves.collect(),
@@ -233,6 +239,7 @@ impl ActuatorTest {
         let mut to = now.replicas.clone();
         to.sort_by_key(|broker| *broker != first);
         let partitions = [id].into_iter().collect();
+
         Action::ReorderAndElect {
             moves: vec![Move {
                 partitions,
@@ -258,6 +265,7 @@ impl ActuatorTest {
             partition: theirs,
             replicas: Some(replicas),
         }];
+
         let line = ConnectionId::new(Client::Operator(1), Endpoint::Broker(BrokerId(2)));
         self.kafka.send_request(
             self.now,
@@ -267,6 +275,7 @@ impl ActuatorTest {
                 factor_change: ReplicationFactorChange::Allowed,
             },
         );
+
         self.run(2);
         assert_eq!(self.kafka.truth().partition(theirs).unwrap().adding, [FOUR]);
         theirs
@@ -331,6 +340,7 @@ fn dead_or_hung_broker_is_unregistered() {
                 Some(&Request::UnregisterBroker(ONE)),
                 "{version:?}, {fault}"
             );
+
             assert!(!bench.is_registered(), "{version:?}, {fault}");
         }
     }
@@ -403,6 +413,7 @@ fn removed_broker_leaves_the_isr_but_stays_a_replica() {
             .iter()
             .flat_map(|moved| moved.partitions.iter())
             .collect();
+
         bench.apply(action.clone(), urgent());
         assert_eq!(bench.status(), step_status(&changed, &[]), "{version:?}");
         assert_eq!(bench.sent.len(), 2, "the request and its cancel");
@@ -440,6 +451,7 @@ fn assert_replicas_kept(bench: &ActuatorTest, action: &Action) {
             "{id}: {now:?}"
         );
     }
+
     assert_eq!(truth.removed_replicas(), []);
 }
 
@@ -453,6 +465,7 @@ fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
                 .inject(bench.now, &fault.parse().unwrap())
                 .unwrap();
         }
+
         let action = bench.remove();
         for time in 1..=3 {
             bench.apply(action.clone(), urgent());
@@ -480,12 +493,14 @@ fn removal_that_starts_a_reassignment_is_cancelled() {
             .kafka
             .inject(bench.now, &"kill b3".parse().unwrap())
             .unwrap();
+
         bench.run(8);
         bench
             .kafka
             .inject(bench.now, &"kill b1".parse().unwrap())
             .unwrap();
         bench.run(4);
+
         // Kafka has removed b3 from the ISR, but the other brokers do not show it yet.
         bench.apply(action.clone(), urgent());
         let _ = bench.status();
@@ -496,6 +511,7 @@ fn removal_that_starts_a_reassignment_is_cancelled() {
                 .unwrap();
             bench.run(60);
         }
+
         if bug == InjectedBug::None {
             assert_replicas_kept(&bench, &action);
         } else {
@@ -535,6 +551,7 @@ fn partition_being_reassigned_is_skipped() {
             .into_iter()
             .find(|id| *id != reassigning)
             .unwrap();
+
         let moves = [reassigning, idle]
             .map(|id| bench.elect(id).moves().to_vec())
             .concat();
@@ -544,6 +561,7 @@ fn partition_being_reassigned_is_skipped() {
             step_status(&[idle], &[(StepRefusal::Stale, reassigning)]),
             "{version:?}"
         );
+
         assert!(
             bench.touched(idle) && !bench.touched(reassigning),
             "{version:?}"
@@ -576,12 +594,14 @@ fn failover_goes_through_a_broker_that_reaches_the_controller() {
                 .inject(bench.now, &fault.parse().unwrap())
                 .unwrap();
         }
+
         bench.apply(bench.remove(), urgent());
         bench.run_for(Duration::from_millis(200));
         let results = bench.actuator.take_results();
         let [Event::StepFinished { result, .. }] = results.as_slice() else {
             panic!("{cut_off}: {results:?}")
         };
+
         assert!(
             matches!(result.status, StepStatus::Done { .. }),
             "{cut_off}: {result:?}"
@@ -599,6 +619,7 @@ fn failover_of_an_unregistered_broker_is_not_sent() {
             .inject(bench.now, &fault.parse().unwrap())
             .unwrap();
     }
+
     let line = ConnectionId::new(Client::Operator(1), Endpoint::Broker(BrokerId(2)));
     bench
         .kafka
@@ -609,6 +630,7 @@ fn failover_of_an_unregistered_broker_is_not_sent() {
         bench.status(),
         StepStatus::Refused(StepRefusal::InvalidReplicas)
     );
+
     assert!(bench.sent.is_empty());
 }
 
@@ -680,6 +702,7 @@ fn read_back_timeout_closes_connections() {
             .get(&Client::Node(NodeId(1)))
             .copied()
     };
+
     assert_eq!(
         waits(&bench),
         Some(1),
@@ -698,6 +721,7 @@ fn connection_with_a_waiting_operation_stays_open() {
     bench.read_back();
     bench.run_for(READ_BACK_RETRY_DELAY);
     bench.read_back();
+
     // The first read-back has timed out and waits to report. The second still waits for answers.
     bench.run_for(READ_BACK_TIMEOUT - READ_BACK_RETRY_DELAY / 2);
     bench

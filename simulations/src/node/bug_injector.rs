@@ -96,6 +96,7 @@ impl BugInjector {
         if matches!(role, NodeRole::Leaderless(_)) {
             return None;
         }
+
         let mut state = state.clone();
         match self.bug {
             InjectedBug::ForgetsCoolDowns => state
@@ -110,6 +111,7 @@ impl BugInjector {
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,
         }
+
         Some(state)
     }
 
@@ -127,6 +129,7 @@ impl BugInjector {
         while let Some((_, entries)) = self.delayed_proposals.pop_front_if(|(due, _)| *due <= now) {
             altered.push(Effect::Propose(entries));
         }
+
         for effect in effects {
             match effect {
                 Effect::Propose(entries) => self.alter_proposal(entries, term, now, &mut altered),
@@ -161,6 +164,7 @@ impl BugInjector {
                 other => altered.push(other),
             }
         }
+
         altered
     }
 
@@ -183,6 +187,7 @@ impl BugInjector {
                 self.inject_steps(&plan, term, altered);
             }
         }
+
         let holds = |wanted: fn(&Body) -> bool| records.iter().any(|record| wanted(&record.body));
         let outcome = holds(|body| matches!(body, Body::Outcome(_)));
         let closed = holds(|body| matches!(body, Body::IncidentClosed { .. }));
@@ -212,6 +217,7 @@ impl BugInjector {
             early.requested_as = Some(operation);
             return self.answer_early_step();
         }
+
         if self.bug == InjectedBug::KeepsThrottles && removes_throttle(&step.action) {
             let status = StepStatus::Done {
                 applied: PartitionSet::default(),
@@ -223,10 +229,12 @@ impl BugInjector {
                 kafka_message: None,
                 open_request: None,
             };
+
             return self
                 .injected_events
                 .push(Event::StepFinished { operation, result });
         }
+
         let within = if self.bug == InjectedBug::OverlongLease {
             OVERLONG_LEASE
         } else {
@@ -238,6 +246,7 @@ impl BugInjector {
             term,
             within,
         };
+
         altered.push(sent(operation, &step));
         match self.bug {
             InjectedBug::ActsTwice => altered.push(sent(self.next_operation_id(), &step)),
@@ -251,6 +260,7 @@ impl BugInjector {
                     .into_iter()
                     .flatten()
                     .find(|later| step.number < later.number);
+
                 if let Some(next) = next.filter(|next| {
                     next.when == StepCondition::AfterPreviousStep && self.early_step.is_none()
                 }) {
@@ -292,6 +302,7 @@ impl BugInjector {
         let Body::Outcome(outcome) = &record.body else {
             return;
         };
+
         let again = self.bug == InjectedBug::RepeatsPlans
             && outcome.status == OutcomeStatus::Done
             && self.repeats < REPEATS_MAX;
@@ -302,6 +313,7 @@ impl BugInjector {
         else {
             return;
         };
+
         let found = intent_plan(last).is_some_and(|(plan, digest)| {
             digest == outcome.plan && matches!(plan.origin, Origin::Finding { .. })
         });

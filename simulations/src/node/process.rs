@@ -102,6 +102,7 @@ impl Process {
             exit_reason: None,
             monitor: None,
         };
+
         context.schedule(process.raft_tick, ProcessInput::RaftTick);
         context.schedule(TICK_INTERVAL, ProcessInput::ControllerTick);
         context.schedule(CHECKPOINT_INTERVAL, ProcessInput::Checkpoint);
@@ -163,6 +164,7 @@ impl Process {
                 }));
             }
         }
+
         self.drain_queue(context);
     }
 
@@ -181,6 +183,7 @@ impl Process {
         {
             return;
         }
+
         if let Some(change) = next_change(&self.peer.status().members, &self.voters) {
             self.last_token = self.last_token.wrapping_add(1);
             self.member_change = Some(self.last_token);
@@ -223,6 +226,7 @@ impl Process {
                 self.queue
                     .push_back(QueuedInput::Controller(Event::Observed(observation)));
             }
+
             for done in self.kafka.take_results() {
                 if let Event::StepFinished { operation, result } = &done {
                     context.notify_checks(CheckEvent::StepFinished(
@@ -232,9 +236,11 @@ impl Process {
                 }
                 self.queue.push_back(QueuedInput::Controller(done));
             }
+
             let Some(next) = self.queue.pop_front() else {
                 break;
             };
+
             match next {
                 QueuedInput::Raft(input) => {
                     let outputs = self.peer.step(input);
@@ -267,6 +273,7 @@ impl Process {
                 }
             }
         }
+
         if let Some(reason) = self.exit_reason.take() {
             context.outputs.push(ProcessOutput::Exit(reason));
         }
@@ -329,10 +336,12 @@ impl Process {
                 self.apply_effects(context, effects);
             }
         }
+
         let effects = self.controller.step(context.controller_time(), event);
         if self.bug_injector.is_disabled() {
             return self.apply_effects(context, effects);
         }
+
         let effects =
             self.bug_injector
                 .alter_effects(effects, self.controller.role(), context.now());
@@ -342,6 +351,7 @@ impl Process {
                 .into_iter()
                 .map(QueuedInput::Injected),
         );
+
         self.apply_effects(context, effects);
     }
 
@@ -470,6 +480,7 @@ impl Process {
                     request,
                 }));
         }
+
         let answer = match (self.status(context), &self.monitor) {
             (Some(status), Some(monitor)) => {
                 let now = context.now();
@@ -479,6 +490,7 @@ impl Process {
             }
             _ => OperatorResponse::OutcomeUnknown,
         };
+
         self.answer(context, ticket, Box::new(answer));
     }
 
@@ -506,6 +518,7 @@ impl Process {
                 other => others.push(other),
             }
         }
+
         self.apply_effects(context, others);
         status
     }
@@ -520,9 +533,11 @@ impl Process {
         {
             return;
         }
+
         let (Some(mut status), Some(monitor)) = (self.status(context), &self.monitor) else {
             return;
         };
+
         monitor.with(|monitor| monitor.complete_status(&mut status, None, context.now()));
         match answer {
             OperatorResponse::Status(view) => *view = status,

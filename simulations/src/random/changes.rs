@@ -63,6 +63,7 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     if !has_changes(plan) {
         return episodes;
     }
+
     if draw_writes(plan) == WRITES {
         let throttle = |limit| Command::ExternalChange(ExternalChange::Throttle(limit));
         let begin = throttle(Some(THROTTLE_BYTES_PER_S));
@@ -72,6 +73,7 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
             end: Some((plan.span, vec![throttle(None)])),
         });
     }
+
     let mut at = Duration::ZERO;
     loop {
         at = at.saturating_add(truncate_to_ms(rng.duration_in(REQUEST_GAP)));
@@ -79,6 +81,7 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
         if plan.span <= approved_at {
             return episodes;
         }
+
         let request = draw_request(&mut rng, plan, &mut drained);
         episodes.push(pair(
             &mut rng,
@@ -96,6 +99,7 @@ pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
                 node_fault(&mut rng, begin, lasts)
             });
         }
+
         if rng.true_with_permille(FOLLOW_UP_PERMILLE)
             && let Some((begin, lasts)) = draw_interruption(&mut rng, plan, approved_at)
         {

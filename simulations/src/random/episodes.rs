@@ -54,6 +54,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
         if plan.span <= at {
             break;
         }
+
         let long = rng.true_with_permille(350);
         let duration =
             truncate_to_ms(rng.duration_in(if long { LONG_EPISODE } else { SHORT_EPISODE }))
@@ -63,6 +64,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             6..=8 => node_fault(&mut rng, at, duration),
             _ => operator_action(&mut rng, plan, at, duration),
         };
+
         // One target must not have two faults at once: the end of the first would also end the
         // second.
         let overlaps = episodes.iter().any(|known| known.conflicts_with(&episode));
@@ -70,6 +72,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             episodes.push(episode);
         }
     }
+
     if rng.true_with_permille(TOPIC_DELETE_PERMILLE) {
         let last = plan.span.checked_div(5).unwrap_or_default();
         let at = plan
@@ -82,6 +85,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             end: None,
         });
     }
+
     for episode in draw_changes(plan)
         .into_iter()
         .chain(draw_slow_metadata(plan))
@@ -90,10 +94,12 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             episodes.push(episode);
         }
     }
+
     for episode in draw_late_failover(plan) {
         episodes.retain(|known| !known.conflicts_with(&episode));
         episodes.push(episode);
     }
+
     episodes
 }
 
@@ -105,6 +111,7 @@ fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
     if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) || plan.brokers < 3 {
         return Vec::new();
     }
+
     let at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span)));
     let [dead_for, lasts] = [LONG_EPISODE, REQUEST_HELD_FOR]
         .map(|range| truncate_to_ms(rng.duration_in(range)).min(plan.span.saturating_sub(at)));
@@ -121,6 +128,7 @@ fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
         2 => (FaultKind::CutAtFailover, others.into_iter().collect()),
         _ => (FaultKind::Cordon, [victim].into()),
     };
+
     let fault = Fault { kind, targets };
     let second = Episode {
         at,
@@ -187,6 +195,7 @@ impl Episode {
         if apart {
             return false;
         }
+
         match (&self.begin, &other.begin) {
             (Command::Inflict(one), Command::Inflict(two)) => {
                 // These matter only during another fault, and end by themselves.
@@ -231,6 +240,7 @@ pub(super) fn kafka_fault(
         1 => Direction::Outbound,
         _ => Direction::Both,
     };
+
     let delay = Duration::from_millis(rng.below(900).saturating_add(20));
     let kind = match rng.below(21) {
         0..=2 | 19 => FaultKind::Kill,
@@ -259,6 +269,7 @@ pub(super) fn kafka_fault(
             return fault_episode(kind, target, at, lasts);
         }
     };
+
     let mut episode = fault_episode(kind, FaultTarget::Broker(broker), at, lasts);
     // Sometimes the next broker has the same fault at the same time.
     if rng.true_with_permille(80) {
@@ -269,6 +280,7 @@ pub(super) fn kafka_fault(
             .saturating_add(1);
         episode.add_target(FaultTarget::Broker(BrokerId(neighbour)));
     }
+
     episode
 }
 
@@ -312,6 +324,7 @@ pub(super) fn node_fault(rng: &mut SimRng, at: Duration, lasts: Duration) -> Epi
             ends.iter().map(|end| Command::Node(node, *end)).collect(),
         )),
     };
+
     let pair = |begin, end| ends(begin, &[end]);
     match rng.below(14) {
         0 | 1 => pair(NodeAction::Crash, NodeAction::Restart),
@@ -402,6 +415,7 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
         begin,
         end: None,
     };
+
     let pair = |begin, end| Episode {
         at,
         begin,
@@ -481,6 +495,7 @@ fn reassignment(rng: &mut SimRng, plan: &RandomWorld) -> ExternalChange {
             .unwrap_or(0);
         BrokerId(i32::try_from(place.saturating_add(1)).unwrap_or(1))
     };
+
     // Sometimes with one replica fewer.
     let all = u64::from(plan.settings().replication);
     let count = if rng.true_with_permille(200) {

@@ -66,12 +66,14 @@ impl RareSettings {
             50..100 => Mode::Observe,
             _ => Mode::Auto,
         };
+
         // In other modes most injected bugs would not show.
         let mode = if plan.bug == InjectedBug::None {
             mode
         } else {
             Mode::Auto
         };
+
         // Skip two numbers that an earlier choice used, so that the next choices for a seed stay
         // the same.
         let _ = (rng.below(1000), rng.below(u64::from(plan.brokers)));
@@ -88,6 +90,7 @@ impl RareSettings {
         } else {
             3
         };
+
         let min_isr = later_rng
             .true_with_permille(MIN_ISR_ONE_PERMILLE)
             .then_some(1);
@@ -106,6 +109,7 @@ impl RareSettings {
         } else {
             FastFailover::Tested
         };
+
         let is_untested = later_rng.true_with_permille(UNTESTED_PERMILLE);
         Self {
             combined,
@@ -170,6 +174,7 @@ mod tests {
             count(|world| world.min_isr == Some(1)),
             count(|world| world.writes_acks_one > 0),
         ];
+
         assert!(
             counts.iter().all(|drawn| (2..80).contains(drawn)),
             "{counts:?}"

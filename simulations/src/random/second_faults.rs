@@ -73,6 +73,7 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
         1 if failback_at < world.span => Some(failback_at),
         _ => None,
     };
+
     let second_at = match plan_comes_after {
         Some(at) if settings.mode == Mode::Auto => {
             episodes.push(Episode {
@@ -90,11 +91,13 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
     if rng.true_with_permille(300) {
         second.targets.clone_from(&first.targets);
     }
+
     if rng.true_with_permille(200) || !can_have_both(&first, &second) {
         episodes.push(node_fault(&mut rng, second_at, second_lasts));
     } else {
         episodes.push(episode(second, second_at, second_lasts));
     }
+
     episodes
 }
 

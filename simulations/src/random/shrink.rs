@@ -22,6 +22,7 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
         violation,
         runs: 0,
     };
+
     // Episodes after the failure cannot have caused it. `failed_at` includes the quiet phase at the
     // beginning, so this keeps a few more.
     let failed_at = Duration::from_micros(shrunk.violation.at.0);
@@ -31,6 +32,7 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
         .filter(|episode| episode.at <= failed_at)
         .cloned()
         .collect();
+
     shrunk.keep_if_failing(plan, before);
     let mut size = shrunk.episodes.len().div_ceil(2).max(1);
     loop {
@@ -43,9 +45,11 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
                 start = end;
             }
         }
+
         if size == 1 || shrunk.runs >= RUNS_MAX {
             return shrunk;
         }
+
         size = size.div_ceil(2).max(1);
     }
 }

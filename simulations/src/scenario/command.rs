@@ -207,6 +207,7 @@ impl fmt::Display for Command {
                     OperatorAction::Undo(incident) => write!(f, "undo {incident}")?,
                     OperatorAction::Change(action) => write!(f, "change {action}")?,
                 }
+
                 write!(f, " by {by} via {via}")
             }
             Self::Ask(question) => write!(f, "ask {}", question.text),

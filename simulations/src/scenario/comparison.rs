@@ -87,6 +87,7 @@ mod tests {
         let with = summary.with_tanist;
         let alone = summary.kafka_alone;
         let seconds = Duration::from_secs;
+
         // If a follower leaves the ISR, the leader begins a new epoch and refuses writes for a
         // moment.
         assert_eq!(
@@ -98,6 +99,7 @@ mod tests {
             (seconds(7)..seconds(11)).contains(&alone.leaderless.longest),
             "{alone:?}"
         );
+
         assert!(
             with.acks_all_unavailable.longest < seconds(1)
                 && seconds(5) < alone.acks_all_unavailable.longest,
@@ -112,6 +114,7 @@ mod tests {
         let summary = recorded("world seed=7 brokers=4\n\nrun 20s\n\nclient-cut b1\n\nrun 30s\n")
             .compare()
             .expect("a world");
+
         // Kafka does not notice that clients cannot reach a broker.
         let alone = summary.kafka_alone.leaderless;
         assert!(
@@ -155,6 +158,7 @@ mod tests {
                     heal stop b2\n\
                     \n\
                     run 10s\n";
+
         let plain = replay(text).expect("a scenario");
         let (measured, _) = replay_measured(text).expect("the same");
         assert_eq!(plain, measured);
@@ -179,6 +183,7 @@ mod tests {
                     must converge within 20s\n\
                     \n\
                     elect all\n";
+
         let recorded = recorded(text);
         let alone = recorded.replay_kafka_alone();
         let world = alone.world().expect("there is one");
@@ -204,6 +209,7 @@ mod tests {
                 world.statistics().change_requests,
             )
         };
+
         assert_eq!(recorded.replay_kafka_alone().world().map(did), Some((0, 0)));
         let summary = recorded.compare().expect("a world");
         let with = summary.with_tanist.leaderless.longest;

@@ -66,10 +66,12 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
             let _ = writeln!(comments, "{line}");
             continue;
         }
+
         let at = place.saturating_add(1);
         if line == ANSWER_SEPARATOR {
             return Err(parse_error(at, ANSWER_SEPARATOR, "a command above it"));
         }
+
         let command = parser.read(at, line)?;
         validator.check(at, line, &command)?;
         let text = line.trim_end().to_owned();
@@ -79,6 +81,7 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
             command,
             text,
         });
+
         if lines
             .next_if(|(_, next)| *next == ANSWER_SEPARATOR)
             .is_some()
@@ -87,6 +90,7 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
             while lines.next_if(|(_, next)| !next.trim().is_empty()).is_some() {}
         }
     }
+
     if blocks.is_empty() {
         return Err(parse_error(
             text.lines().count().max(1),
@@ -94,6 +98,7 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
             "`world seed=...` as the first command",
         ));
     }
+
     Ok(Script {
         blocks,
         trailing_text: comments,
@@ -130,6 +135,7 @@ impl CommandParser {
             };
             return Err(parse_error(at, verb, expected));
         }
+
         let command = match verb {
             "world" => self.world(at, &rest)?,
             "run" | "until" => self.time(at, verb, &rest)?,
@@ -172,6 +178,7 @@ impl CommandParser {
             "heal" => Command::Heal(self.fault(at, &rest.join(" "))?),
             _ => Command::Inflict(self.fault(at, line.trim())?),
         };
+
         Ok(command)
     }
 
@@ -189,6 +196,7 @@ impl CommandParser {
                 .set(key, value)
                 .map_err(|expected| parse_error(at, word, expected))?;
         }
+
         if setting.brokers < setting.replication {
             let word = format!("replication={}", setting.replication);
             return Err(parse_error(
@@ -197,6 +205,7 @@ impl CommandParser {
                 format!("at most as many replicas as brokers ({})", setting.brokers),
             ));
         }
+
         setting
             .check_elr(&keys)
             .map_err(|expected| parse_error(at, "elr=on", expected))?;
@@ -207,6 +216,7 @@ impl CommandParser {
         if let Some(leader) = setting.leader {
             self.broker(at, &leader.to_string())?;
         }
+
         self.now = Some(Duration::ZERO);
         Ok(Command::World(Box::new(setting)))
     }
@@ -219,15 +229,18 @@ impl CommandParser {
                 "one span such as 10s",
             ));
         };
+
         if let ("until", Ok(moment)) = (verb, word.parse()) {
             self.now = None;
             return Ok(Command::UntilNext(moment));
         }
+
         let span = parse_duration(at, word)?;
         if verb == "run" {
             self.now = self.now.map(|now| now.saturating_add(span));
             return Ok(Command::Run(span));
         }
+
         let Some(now) = self.now else {
             return Err(parse_error(
                 at,
@@ -236,9 +249,11 @@ impl CommandParser {
                  `until request`",
             ));
         };
+
         if span < now {
             return Err(parse_error(at, word, format!("{} or later", Span(now))));
         }
+
         self.now = Some(span);
         Ok(Command::Until(span))
     }
@@ -254,6 +269,7 @@ impl CommandParser {
                 "another fault, because only the real clusters of `tanist-lab` have this one";
             return Err(parse_error(at, "client-limit", expected));
         }
+
         fault
             .targets
             .iter()

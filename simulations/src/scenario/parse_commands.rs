@@ -54,6 +54,7 @@ pub(super) fn first_mismatch<'a>(words: &[&'a str], forms: &[&str]) -> &'a str {
         let any = form.chars().all(|letter| letter.is_ascii_uppercase());
         any || form == word || numbered(form).is_some_and(|letter| numbered(word) == Some(letter))
     };
+
     let fits = |form: &&str| {
         form.split_whitespace()
             .zip(words)
@@ -108,6 +109,7 @@ pub(super) fn parse_node_action(
         "unreadable-pause-file" => NodeAction::PauseFile(PauseFile::Unreadable),
         _ => NodeAction::PauseFile(PauseFile::Absent),
     };
+
     match rest.get(1) {
         None => Ok(Command::Node(id, what)),
         Some(word) => Err(parse_error(at, word, "nothing more")),
@@ -169,6 +171,7 @@ pub(super) fn parse_node_setting(
             ));
         }
     };
+
     Ok(Command::Node(id, what))
 }
 
@@ -182,6 +185,7 @@ pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioEr
             format!("another node than {from}"),
         ));
     }
+
     let mut fault = LinkFault::default();
     for word in rest.get(2..).unwrap_or_default() {
         let permille = |value: &str| {
@@ -205,6 +209,7 @@ pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioEr
             }
         }
     }
+
     Ok(Command::Link(from, to, fault))
 }
 
@@ -306,6 +311,7 @@ pub(super) fn parse_operator_action(
         ),
         (_, []) => return Err(parse_error(at, "", "an incident such as inc-4")),
     };
+
     match rest {
         ["by", by] => Ok(Command::Operator {
             by: (*by).to_owned(),
@@ -354,6 +360,7 @@ fn read_command(words: &[&str]) -> Option<RequestBody> {
             },
         })
     };
+
     Some(match words {
         ["status"] => RequestBody::Status,
         ["brokers"] => RequestBody::Brokers,

@@ -147,14 +147,17 @@ impl Player {
                 setting.brokers, setting.partitions
             )];
         }
+
         if self.violation.is_some()
             && !matches!(command, Command::Expect(Expectation::Violation(_)))
         {
             return vec!["not run: an invariant has been violated".to_owned()];
         }
+
         let Some(mut world) = self.world.take() else {
             return vec!["there is no world yet: start with `world`".to_owned()];
         };
+
         let answer = self.execute(&mut world, command);
         self.record_command(command, &mut world);
         let mut lines = self.timeline_lines(&mut world);
@@ -163,6 +166,7 @@ impl Player {
         if lines.is_empty() {
             lines.push("nothing happens".to_owned());
         }
+
         lines
     }
 
@@ -203,6 +207,7 @@ impl Player {
                 }
                 _ => None,
             }));
+
         let since_start = |at: Timestamp| Timestamp(at.0.saturating_sub(start.0));
         events
             .iter()
@@ -219,9 +224,11 @@ impl Player {
             self.world = Some(world);
             return Vec::new();
         }
+
         let Some(mut world) = self.world.take() else {
             return Vec::new();
         };
+
         let _ = self.execute(&mut world, command);
         self.record_command(command, &mut world);
         if let (Command::Converge(_), None, Some(unfinished)) =
@@ -229,6 +236,7 @@ impl Player {
         {
             self.violation = Some(unfinished);
         }
+
         let events = world.take_timeline();
         self.world = Some(world);
         events
@@ -249,6 +257,7 @@ impl Player {
             self.world = Some(world);
             return;
         }
+
         let Some(mut world) = self.world.take() else {
             return;
         };
@@ -260,6 +269,7 @@ impl Player {
             // Continue even if a check reports a violation: only the simulated Kafka matters here.
             let _ = world.run_for(until.since(world.now()));
         }
+
         self.world = Some(world);
     }
 
@@ -388,6 +398,7 @@ impl Player {
                 })
             }
         };
+
         Some(match done {
             Ok(words) => format!("{node} {words}"),
             Err(error) => self.note_failure(error.to_string()),
@@ -404,6 +415,7 @@ impl Player {
         let Ok(reason) = "because a scenario says so".parse::<Reason>() else {
             return None;
         };
+
         let body = match action {
             OperatorAction::Pause => RequestBody::Pause { reason },
             OperatorAction::Resume => RequestBody::Resume,
@@ -433,6 +445,7 @@ impl Player {
                 }
             }
         };
+
         world.send_operator_request(via, by, body);
         self.note_violation(world.run_for(REQUEST_TIME))
     }
@@ -459,8 +472,10 @@ impl Player {
                     &incidents.map(|incident| incident.finding.broker).collect(),
                 );
             }
+
             return shown(&OperatorResponse::Explained(explanation));
         }
+
         let leader = world.leader().unwrap_or(NodeId(1));
         let ticket = world.send_operator_request(leader, "olga", request.clone());
         self.violation = self.violation.take().or(world.run_for(REQUEST_TIME).err());
@@ -515,9 +530,11 @@ impl Player {
                 min_isr: *min_isr,
             }],
         };
+
         let Some(active) = world.kafka().truth().active_controller() else {
             return Some(self.note_failure("no controller is active".to_owned()));
         };
+
         world.send_external_requests(active, requests);
         self.note_violation(world.run_for(REQUEST_TIME))
     }
@@ -553,6 +570,7 @@ impl Player {
                 .as_ref()
                 .is_some_and(|violation| violation.invariant == number.as_str()),
         };
+
         Some(if holds {
             "yes".to_owned()
         } else {
@@ -570,15 +588,18 @@ impl Player {
                 repeat_failed_failback(world);
                 repeat_rejected_return(world);
             }
+
             if let Some(answer) = self.note_violation(world.run_for(CONVERGE_POLL_INTERVAL)) {
                 return Some(answer);
             }
+
             last = world.unfinished();
             if last.is_none() {
                 let took = world.now().since(began).as_secs();
                 return Some(format!("all plans and incidents have ended after {took}s"));
             }
         }
+
         let reason = last.map_or_else(
             || "the time limit is zero".to_owned(),
             |violation| violation.description.clone(),
@@ -609,6 +630,7 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
             .parse::<TopicName>()
             .ok()
     };
+
     let newest = || {
         world
             .state_of(world.leader()?)?
@@ -669,6 +691,7 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
         }
         ChangeAction::Resume => return Some(ChangeCommand::Resume { change: newest()? }),
     };
+
     Some(ChangeCommand::propose(request))
 }
 
@@ -679,6 +702,7 @@ fn repeat_failed_failback(world: &mut World) {
     let Some(state) = world.state_of(leader) else {
         return;
     };
+
     let is_suspected = |broker| {
         state
             .brokers
@@ -693,6 +717,7 @@ fn repeat_failed_failback(world: &mut World) {
         })
         .map(|(id, _)| *id)
         .min();
+
     if let Some(incident) = failed {
         world.send_operator_request(leader, "bob", RequestBody::Undo { incident });
     }
@@ -710,6 +735,7 @@ fn repeat_rejected_return(world: &mut World) {
         .rev()
         .find(|change| matches!(change.plan.request, ChangeRequest::Return { .. }));
     let rejected = newest.filter(|change| matches!(change.status, ChangeStatus::Rejected { .. }));
+
     if let Some(request) = rejected.map(|change| change.plan.request.clone()) {
         world.send_operator_request(
             leader,
@@ -741,6 +767,7 @@ fn throttle_requests(world: &World, topic: TopicId, per_s: Option<u64>) -> Vec<C
         leader_bytes_per_s: per_s,
         follower_bytes_per_s: per_s,
     };
+
     let brokers = world.kafka().truth().registrations().into_keys();
     let rates = brokers.map(|broker| ClusterRequest::SetThrottleRates { broker, rates });
     let throttled = ThrottledReplicas {

@@ -109,10 +109,12 @@ impl WorldSettings {
         if self.tuned {
             kafka.settings = Settings::tuned(self.version);
         }
+
         kafka.settings.elr &= self.elr;
         if self.combined {
             kafka = kafka.with_combined_nodes();
         }
+
         for topic in &mut kafka.topics {
             if let Some(leader) = self.leader {
                 topic.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
@@ -124,6 +126,7 @@ impl WorldSettings {
                 acks_one_per_s: self.writes_acks_one,
             };
         }
+
         let mut plan = WorldSetup::new(self.seed, kafka);
         plan.policy.mode = self.mode;
         plan.policy.act.fast_failover = self.fast_failover;
@@ -213,6 +216,7 @@ impl WorldSettings {
                 .take(more)
                 .copied()
         };
+
         let partitions = usize::try_from(self.partitions).unwrap_or(usize::MAX);
         (0..partitions)
             .map(|first| std::iter::once(leader).chain(followers(first)).collect())
@@ -274,6 +278,7 @@ impl WorldSettings {
             }
             _ => return Err(format!("one of {KEYS}")),
         }
+
         Ok(())
     }
 }
@@ -318,12 +323,14 @@ impl fmt::Display for WorldSettings {
         if let Some(least) = self.min_isr {
             write!(f, " min-isr={least}")?;
         }
+
         let on = |is_on: bool| if is_on { "on" } else { "off" };
         match self.mode {
             Mode::Auto => {}
             Mode::Approve => f.write_str(" mode=approve")?,
             Mode::Observe => f.write_str(" mode=observe")?,
         }
+
         match self.version {
             Version::V3_9 => f.write_str(" version=3.9")?,
             Version::V4_1 => f.write_str(" version=4.1")?,
@@ -331,9 +338,11 @@ impl fmt::Display for WorldSettings {
             Version::V4_4 => f.write_str(" version=4.4")?,
             Version::Next => f.write_str(" version=next")?,
         }
+
         if self.fast_failover != usual.fast_failover {
             write!(f, " fast-failover={}", self.fast_failover)?;
         }
+
         for (key, value, default) in [
             ("tuned", self.tuned, usual.tuned),
             ("combined", self.combined, usual.combined),
@@ -343,6 +352,7 @@ impl fmt::Display for WorldSettings {
                 write!(f, " {key}={}", on(value))?;
             }
         }
+
         if self.reviewer != usual.reviewer {
             write!(f, " reviewer={}", self.reviewer)?;
         }
@@ -352,6 +362,7 @@ impl fmt::Display for WorldSettings {
         if self.cool_down != usual.cool_down {
             write!(f, " cool-down={}", Span(self.cool_down))?;
         }
+
         for (key, per_s) in [
             ("writes", self.writes),
             ("writes-one", self.writes_acks_one),
@@ -360,6 +371,7 @@ impl fmt::Display for WorldSettings {
                 write!(f, " {key}={per_s}")?;
             }
         }
+
         if let Some(busy) = self.busy {
             write!(f, " busy={busy}")?;
         }
@@ -381,6 +393,7 @@ impl fmt::Display for WorldSettings {
         if self.bug != InjectedBug::None {
             write!(f, " injected-bug={}", self.bug)?;
         }
+
         Ok(())
     }
 }
@@ -398,6 +411,7 @@ mod tests {
             let (key, value) = word.split_once('=').unwrap();
             setting.set(key, value).unwrap();
         }
+
         assert_eq!(setting.to_string(), line);
         let plan = setting.world_setup();
         assert_eq!(
@@ -407,6 +421,7 @@ mod tests {
                 acks_one_per_s: 5
             }
         );
+
         assert_eq!(
             (plan.consumers, plan.kafka.topics[0].min_isr),
             (true, Some(1))

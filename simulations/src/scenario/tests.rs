@@ -93,9 +93,11 @@ fn error_names_line_word_and_expectation() {
             "line 3: \"30ms\": expected from LISTENER",
         ),
     ];
+
     for (text, expected) in cases {
         assert_eq!(error(text), expected, "{text:?}");
     }
+
     let violation = error("world\n\nexpect violation Z9\n");
     assert!(
         violation.starts_with("line 3: \"Z9\": expected the number of an invariant: 1, 2, 3,"),
@@ -179,6 +181,7 @@ fn fault_with_a_wrong_target_is_rejected() {
         ),
         ("link n2 n2 cut", "\"n2\": expected another node than n2"),
     ];
+
     for (commands, expected) in cases {
         assert_eq!(
             answer(commands),
@@ -186,6 +189,7 @@ fn fault_with_a_wrong_target_is_rejected() {
             "{commands}"
         );
     }
+
     for commands in [
         "kill b1,k101",
         "stop k102",
@@ -292,6 +296,7 @@ fn healing_an_inactive_or_repeating_an_active_fault_fails() {
             "line 7: \"n1\": expected `suspend n1` first: it is not suspended",
         ),
     ];
+
     for (commands, expected) in cases {
         assert_eq!(answer(commands), expected, "{commands}");
     }
@@ -338,6 +343,7 @@ fn broker_and_controller_in_one_process_are_one_target() {
             "{commands}"
         );
     }
+
     let dead = "line 5: \"k1\": expected `heal kill b1` first: it is dead since line 3";
     assert_eq!(combined("kill b1; stop k1"), dead);
     for commands in [
@@ -347,6 +353,7 @@ fn broker_and_controller_in_one_process_are_one_target() {
     ] {
         assert_eq!(combined(commands), "read", "{commands}");
     }
+
     assert_eq!(answer("kill b1; kill k101"), "read");
 }
 
@@ -371,6 +378,7 @@ fn different_faults_of_one_broker_may_overlap() {
     ] {
         assert_eq!(answer(commands), "read", "{commands}");
     }
+
     // An injected bug may end any process.
     assert_eq!(
         error("world injected-bug=fake-sync\n\nrestart n1\n"),
@@ -392,6 +400,7 @@ fn scenario_is_limited_to_1000_days() {
     ] {
         assert_eq!(answer(commands), most(at, word), "{commands}");
     }
+
     assert_eq!(
         answer("run 12000h; until 23000h; must converge within 1000h"),
         "read"
@@ -424,6 +433,7 @@ fn random_runs_and_parts_of_them_are_valid_scenarios() {
         };
         let all = plan.episodes();
         let every = |nth: usize| all.iter().step_by(nth).cloned().collect::<Vec<Episode>>();
+
         for episodes in [1, 2, 3].map(every) {
             let commands = plan.commands(&episodes);
             let read = commands_of(&text_of("a random world", &commands));
@@ -456,6 +466,7 @@ fn printed_commands_can_be_parsed() {
         "expect p0 led by b2",
         "must converge within 10m",
     ];
+
     let script = parse(&lines.join("\n\n")).expect("all of them are commands");
     let printed: Vec<String> = script
         .blocks
@@ -490,6 +501,7 @@ fn second_run_of_a_scenario_writes_the_same_output() {
                 run 2s\n\
                 \n\
                 expect b1 leads nothing\n";
+
     let once = replay(text).expect("a scenario");
     assert_eq!(once.failures, Vec::<String>::new(), "{}", once.text);
     let twice = replay(&once.text).expect("still a scenario");

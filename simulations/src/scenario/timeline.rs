@@ -43,6 +43,7 @@ impl Timeline {
         {
             self.changes.insert(id);
         }
+
         let (kind, text) = match event {
             TimelineEvent::RecordCommitted(_, record) => record_text(record, &self.changes)?,
             TimelineEvent::BecameLeader(node, term) => {
@@ -62,6 +63,7 @@ impl Timeline {
             TimelineEvent::Alert(message) => alert_text(message)?,
             TimelineEvent::Warning(..) => return None,
         };
+
         let ms = at.0 / 1000;
         Some(format!(
             "{:>4}.{:03}s {kind:<9} {text}",
@@ -154,6 +156,7 @@ fn finding_text(incident: &str, finding: &Finding) -> String {
             Some(format!("{node} {reachability}"))
         })
         .collect();
+
     let partitions = count_text(finding.partitions_led, "partition");
     format!(
         "{incident}{} {}, leads {partitions} ({})",
@@ -220,6 +223,7 @@ fn step_text(step: &Step) -> String {
         moved().map(|moved| moved.partitions.len()).sum::<usize>(),
         "partition",
     );
+
     let action = match &step.action {
         Action::RemoveFromIsr { broker, .. } if leaders.is_empty() => {
             format!("take {broker} out of the ISR of {partitions}")
@@ -237,6 +241,7 @@ fn step_text(step: &Step) -> String {
             format!("elect {leaders} for {partitions}")
         }
     };
+
     match step.when {
         StepCondition::Immediately => action,
         StepCondition::AfterPreviousStep => format!("{action} after the previous step"),
@@ -255,6 +260,7 @@ fn outcome_text(outcome: &Outcome) -> String {
         .open_requests
         .iter()
         .map(|open| fast_failover::open_request(open.partitions.len(), &open.held_by));
+
     let steps: Vec<String> = outcome
         .steps
         .iter()
@@ -285,6 +291,7 @@ fn step_status_text(status: &StepStatus) -> Option<String> {
                     )
                 })
                 .collect();
+
             format!(
                 "{}, {}",
                 count_text(applied.len(), "partition"),
@@ -359,6 +366,7 @@ fn request_text(request: &Request) -> String {
                 ReplicationFactorChange::Forbidden => "reorder",
                 ReplicationFactorChange::Allowed => "reassign",
             };
+
             format!("{verb} {}", partitions_text(&ids))
         }
         Request::ElectLeaders { partitions, .. } => {
@@ -384,12 +392,14 @@ fn settings_text(settings: &NewSettings) -> String {
                 .iter()
                 .map(|(name, new)| format!("{name}={}", value(new))),
         );
+
         owners.entry(values).or_default().push(match owner {
             SettingOwner::Topic(_) => super::settings::TOPIC.to_owned(),
             SettingOwner::Broker(broker) => broker.to_string(),
             SettingOwner::AllBrokers => "all brokers".to_owned(),
         });
     }
+
     let parts = owners
         .iter()
         .map(|(values, owners)| format!("set {values} on {}", join_and(owners)));

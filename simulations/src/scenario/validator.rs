@@ -96,6 +96,7 @@ impl Validator {
         if span <= SPAN_MAX {
             return Ok(());
         }
+
         // The duration is the last word of every command that lets time pass.
         let word = line.split_whitespace().next_back().unwrap_or_default();
         Err(parse_error(
@@ -129,6 +130,7 @@ impl Validator {
                 format!("no further change of the topic, which was deleted in line {since}"),
             ));
         }
+
         self.deleted = deletes.then_some(at);
         Ok(())
     }
@@ -148,10 +150,12 @@ impl Validator {
                 }
                 return Err(parse_error(at, &target.to_string(), expected));
             }
+
             if let Some(expected) = self.blocking_fault(fault.kind, process) {
                 return Err(parse_error(at, &target.to_string(), expected));
             }
         }
+
         Ok(())
     }
 
@@ -164,12 +168,14 @@ impl Validator {
             if *at != process || *known == kind {
                 return None;
             }
+
             let first = Fault::at(*known, process);
             if known.is_fatal() && kind.needs_live_process() {
                 return Some(format!(
                     "`heal {first}` first: it is dead since line {line}"
                 ));
             }
+
             let what = || {
                 format!(
                     "`heal {first}` first: it affects the same connections since line {line}, \
@@ -202,6 +208,7 @@ impl Validator {
             self.faults
                 .insert((fault.kind, process), FaultStage::Healed);
         }
+
         Ok(())
     }
 
@@ -242,6 +249,7 @@ impl Validator {
                 "`restart {node}` first: it is dead since line {line}"
             ));
         }
+
         match what {
             NodeAction::Crash => {
                 machine.process = ProcessState::Dead(at);
@@ -278,6 +286,7 @@ impl Validator {
             | NodeAction::Isolate(_)
             | NodeAction::PauseFile(_) => {}
         }
+
         Ok(())
     }
 }

@@ -28,6 +28,7 @@ impl World {
                     .map(|changed| (at, TimelineEvent::ClusterChanged(changed))),
             );
         }
+
         for delivery in self.kafka.take_deliveries() {
             match delivery.connection.client {
                 Client::Node(to) => self.schedule_input(
@@ -56,6 +57,7 @@ impl World {
         else {
             return Ok(());
         };
+
         if machine.process.is_none() {
             return Ok(());
         }
@@ -67,6 +69,7 @@ impl World {
             machine.pending_inputs.extend(what);
             return Ok(());
         }
+
         let was_empty = machine.pending_inputs.is_empty();
         let busy = self.now < machine.busy_until;
         machine.pending_inputs.extend(what);
@@ -78,6 +81,7 @@ impl World {
         if next.is_some() {
             machine.busy_until = self.now.plus(machine.processing_delay);
         }
+
         // When the process is free again, it takes the first waiting input, and then schedules the
         // next one.
         if !machine.pending_inputs.is_empty() && (next.is_some() || was_empty) {
@@ -91,6 +95,7 @@ impl World {
                 },
             );
         }
+
         next.map_or(Ok(()), |what| self.run_process(to, what))
     }
 
@@ -98,10 +103,12 @@ impl World {
         let Some(machine) = self.machines.get_mut(&to) else {
             return Ok(());
         };
+
         let clock = machine.clock;
         let Some(process) = machine.process.as_mut() else {
             return Ok(());
         };
+
         let mut out = std::mem::take(&mut self.output_buffer);
         self.statistics.node_steps = self.statistics.node_steps.saturating_add(1);
         self.trace.fold(self.now.0);
@@ -129,6 +136,7 @@ impl World {
                     if self.setup.policy.llm.rules.is_empty() {
                         self.checks.check_prompt(scene!(self), from, &prompt)?;
                     }
+
                     let question = OpenReview {
                         brief,
                         node: from,
@@ -162,6 +170,7 @@ impl World {
                 }
             }
         }
+
         self.output_buffer = out;
         Ok(())
     }
@@ -199,9 +208,11 @@ impl World {
         {
             self.checks.on_report(scene!(self), from, report);
         }
+
         if !self.has_process(to) {
             return;
         }
+
         let [first, second] = self.net.send(self.now, from, to);
         if let Some(at) = second {
             self.schedule_input(to, at, ProcessInput::Frame(from, frame.clone()));
@@ -218,6 +229,7 @@ impl World {
         let Some(machine) = self.machines.get_mut(&node) else {
             return;
         };
+
         match machine.disk.write(now, persist, &mut self.rngs.disks) {
             WriteCompletion::At(at) => {
                 let took = if synced {
@@ -278,6 +290,7 @@ impl World {
                 .timeline
                 .push((self.now, TimelineEvent::Warning(node, message))),
         }
+
         Ok(())
     }
 }

@@ -42,6 +42,7 @@ impl World {
             }
             _ => None,
         };
+
         self.kafka.inject(self.now, fault)?;
         self.deliver_kafka_events();
         self.checks.clear_expected_findings();
@@ -62,12 +63,14 @@ impl World {
                     reported_at: None,
                 }));
         }
+
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
         }
         for (broker, expected) in affected {
             self.checks.on_fault_started(broker, expected);
         }
+
         Ok(())
     }
 
@@ -89,6 +92,7 @@ impl World {
                 before.map_or(Duration::MAX, |began| self.now.since(began)),
             );
         }
+
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
             let own = self
@@ -101,6 +105,7 @@ impl World {
                 .for_each(|own| own.ended_at = Some(self.now));
             self.restart_isolated(broker);
         }
+
         Ok(())
     }
 
@@ -169,6 +174,7 @@ impl World {
             }
             let _ = self.kafka.send_request(self.now, line, request);
         }
+
         self.deliver_kafka_events();
     }
 
@@ -221,6 +227,7 @@ impl World {
                 && !hits_active_controller
                 && truth.is_operational(broker)
                 && truth.leads(broker);
+
             (
                 broker,
                 is_detectable.then(|| {
@@ -228,6 +235,7 @@ impl World {
                 }),
             )
         };
+
         self.fault_keys(fault)
             .into_iter()
             .flatten()
@@ -253,6 +261,7 @@ impl World {
                     .is_some_and(|replicas| replicas.contains(&broker))
             })
         };
+
         let leaders: BTreeSet<_> = own().map(|id| truth.leader(id)).collect();
         let is_undisturbed = self.fault_history.all_quiet_for(self.now, SETTLED_AFTER)
             && self.external_clients == 0
@@ -288,6 +297,7 @@ impl World {
         {
             return Duration::ZERO;
         }
+
         let timeout = |machine: &Machine| {
             let watch = machine.process.as_ref()?.controller.broker_tracker();
             Some(
@@ -302,6 +312,7 @@ impl World {
             .filter_map(timeout)
             .max()
             .unwrap_or_default();
+
         most.saturating_sub(DetectPolicy::default().timeout)
     }
 }
@@ -345,6 +356,7 @@ mod tests {
             let brokers = watch.report(machine.clock.local(world.now)).brokers;
             brokers.len() == 4 && brokers.values().all(is_known)
         };
+
         world.leader().is_some() && world.machines.values().all(knows)
     }
 

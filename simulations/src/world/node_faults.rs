@@ -37,6 +37,7 @@ impl World {
         if machine.process.is_some() {
             return Err(NodeFaultError(format!("{id} runs already")));
         }
+
         let clock = machine.clock;
         let mut context = ProcessContext::new(id, self.now, clock, &mut self.kafka, &mut out);
         let started = machine.start(&self.setup, seed, &mut context);
@@ -44,6 +45,7 @@ impl World {
         self.statistics.restarts = self.statistics.restarts.saturating_add(1);
         started
             .map_err(|error: StartError| NodeFaultError(format!("{id} does not start: {error}")))?;
+
         // A new process cannot violate an invariant yet.
         let _ = self.apply_outputs(id, out);
         self.deliver_kafka_events();
@@ -66,6 +68,7 @@ impl World {
         let Some(machine) = self.machines.get_mut(&id) else {
             return;
         };
+
         machine.process = None;
         machine.incarnation = machine.incarnation.saturating_add(1);
         machine.pending_inputs.clear();
@@ -79,6 +82,7 @@ impl World {
             .brokers
             .iter()
             .map(|broker| Endpoint::Broker(*broker));
+
         for to in brokers {
             for connection in 0..=u8::MAX {
                 self.kafka.close(
@@ -91,6 +95,7 @@ impl World {
                 );
             }
         }
+
         let others: Vec<NodeId> = self
             .machines
             .keys()
@@ -127,6 +132,7 @@ impl World {
         let Some(machine) = self.machines.get_mut(&id) else {
             return Ok(());
         };
+
         machine.run_state = RunState::Running;
         let waited = std::mem::take(&mut machine.pending_inputs);
         let incarnation = machine.incarnation;
@@ -137,6 +143,7 @@ impl World {
                 input: Some(what),
             })?;
         }
+
         Ok(())
     }
 
@@ -209,6 +216,7 @@ impl World {
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.pause_file = file;
         }
+
         match file {
             PauseFile::Present | PauseFile::Unreadable => {
                 self.fault_history.pause_files.entry(id).or_insert(self.now);
@@ -217,6 +225,7 @@ impl World {
                 self.fault_history.pause_files.remove(&id);
             }
         }
+
         self.schedule_input(
             id,
             self.now.plus(PAUSE_FILE_POLL_INTERVAL),

@@ -53,12 +53,14 @@ impl World {
         let Some(operator) = self.operator.as_mut() else {
             return;
         };
+
         operator.next_check = self.now.plus(operator.interval);
         let restarting = std::mem::take(&mut operator.restarting);
         for broker in restarting {
             // Another command may have started the broker already.
             let _ = self.heal(&Fault::kill(broker));
         }
+
         self.approve_pending();
         for broker in self.reported_unregistered() {
             if self.inflict(&Fault::kill(broker)).is_ok()
@@ -76,6 +78,7 @@ impl World {
         else {
             return;
         };
+
         let pending: Vec<DigestPrefix> = state
             .pending_approvals
             .keys()
@@ -87,6 +90,7 @@ impl World {
             .changes
             .iter()
             .filter(|(_, change)| awaits_approval(change));
+
         let changes: Vec<ChangeId> = changes.map(|(id, _)| *id).collect();
         for digest in pending {
             self.send_operator_request(leader, OPERATOR_NAME, RequestBody::Approve { digest });
@@ -102,6 +106,7 @@ impl World {
         let Some(state) = self.leader().and_then(|leader| self.state_of(leader)) else {
             return BTreeSet::new();
         };
+
         let truth = self.kafka.truth();
         let has_alert =
             |incident: &&Incident| state.alerts.contains_key(&incident.alert.to_string());

@@ -102,6 +102,7 @@ impl GroupReader {
             .links
             .iter_mut()
             .map(async |(broker, link)| (*broker, link.groups(*broker, names, denied).await));
+
         let answers = join_all(answers).await;
         let mut reading = GroupsReading::default();
         for (broker, answer) in answers {
@@ -113,6 +114,7 @@ impl GroupReader {
             self.denied
                 .extend(denied.into_iter().map(|name| (name, now)));
         }
+
         reading.denied = self.denied.len();
         let read = reading
             .groups
@@ -123,6 +125,7 @@ impl GroupReader {
             self.look_up(names, partitions.iter().map(|id| (*id, point)).collect())
                 .await
         };
+
         let starts = look_up(LogPoint::Start).await;
         let stable = look_up(LogPoint::LastStable).await;
         let ends = look_up(LogPoint::HighWatermark).await;
@@ -140,6 +143,7 @@ impl GroupReader {
                 },
             ))
         };
+
         reading.logs = partitions.iter().filter_map(range).collect();
         reading
     }
@@ -181,6 +185,7 @@ impl GroupReader {
             .addresses()
             .into_iter()
             .filter(|(broker, _)| topology.is_active(*broker));
+
         let links = brokers.map(|(broker, address)| {
             let open = earlier.remove(&broker).and_then(|link| link.connection);
             async move {
@@ -202,6 +207,7 @@ impl GroupReader {
                 )
             }
         });
+
         self.links = join_all(links).await.into_iter().collect();
     }
 
@@ -224,6 +230,7 @@ impl GroupReader {
                     .push((TopicPartition::new(&topic.name, id.number), point));
             }
         }
+
         let answers = self.links.iter_mut().map(async |(broker, link)| {
             let mut found = Vec::new();
             for some in by_leader
@@ -237,8 +244,10 @@ impl GroupReader {
                         .unwrap_or_default(),
                 );
             }
+
             found
         });
+
         let found = join_all(answers).await.into_iter().flatten();
         found
             .filter_map(|(partition, record)| Some((names.id(&partition)?, record)))
@@ -262,11 +271,13 @@ impl Link {
         ) {
             self.connection = None;
         }
+
         let answer = result.ok()?;
         self.busy = self.busy.saturating_add(answer.round_trip);
         if let Some(pause) = answer.throttled_for {
             tokio::time::sleep(pause).await;
         }
+
         Some(answer.body)
     }
 
@@ -305,6 +316,7 @@ impl Link {
                     // It has just been deleted, or has moved to another coordinator.
                     Some(Err(_)) | None => continue,
                 };
+
                 let commits = commits.iter().filter_map(|(at, offset, epoch)| {
                     Some((
                         names.id(at)?,
@@ -314,6 +326,7 @@ impl Link {
                         },
                     ))
                 });
+
                 let members = if *state == GroupState::Empty {
                     Some(Vec::new())
                 } else {
@@ -326,6 +339,7 @@ impl Link {
                         })
                         .collect()
                 });
+
                 let subscribes = *protocol != GroupProtocol::None;
                 let commits = commits.collect();
                 let group = DescribedGroup {
@@ -335,9 +349,11 @@ impl Link {
                     subscribes,
                     commits,
                 };
+
                 found.groups.insert(name.clone(), group);
             }
         }
+
         Some(found)
     }
 
@@ -356,18 +372,21 @@ impl Link {
             with(GroupProtocol::Consumer),
             Vec::new(),
         );
+
         if !classic.is_empty() {
             found.extend(
                 self.ask(async |open| open.classic_members(&classic, TIMEOUT).await)
                     .await?,
             );
         }
+
         if !new.is_empty() {
             found.extend(
                 self.ask(async |open| open.members(&new, TIMEOUT).await)
                     .await?,
             );
         }
+
         Some(
             found
                 .into_iter()

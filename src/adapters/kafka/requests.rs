@@ -131,6 +131,7 @@ impl TopicNames {
         {
             return Err(refused(code, message));
         }
+
         let result = |altered: Altered| {
             let owner = match altered.of {
                 Configured::Topic(name) => SettingOwner::Topic(*self.ids.get(&name)?),
@@ -210,6 +211,7 @@ impl Exchange {
                 let log_ends = self
                     .list_offsets(&hosted, ReplicaSide::OwnLog, &names)
                     .await?;
+
                 // Log ends are useful without high watermarks, too.
                 let high_watermarks = self
                     .list_offsets(&led, ReplicaSide::HighWatermark, &names)
@@ -219,6 +221,7 @@ impl Exchange {
                     .into_iter()
                     .map(|(id, end)| (id, end.offset))
                     .collect();
+
                 Reply::Offsets(OffsetsReading {
                     broker,
                     sent_at,
@@ -253,6 +256,7 @@ impl Exchange {
                         },
                     ))
                 };
+
                 Reply::Reassignments(
                     open.reassignments(within)
                         .await?
@@ -317,6 +321,7 @@ impl Exchange {
                         within,
                     )
                     .await?;
+
                 topic_result(answer.body).map(|_| Reply::Done)?
             }
             Request::CreateTopic(topic) => {
@@ -360,6 +365,7 @@ impl Exchange {
                 message,
             ));
         }
+
         directory.brokers.extend(
             view.nodes
                 .iter()
@@ -384,6 +390,7 @@ impl Exchange {
         } else {
             TopicFilter::All
         };
+
         // `Metadata` lists only unfenced brokers.
         let cluster = async {
             if topics.is_empty() {
@@ -428,6 +435,7 @@ impl Exchange {
             };
             Some((names.partition(&end.partition)?, log_end))
         };
+
         let mut offsets = BTreeMap::new();
         for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
             offsets.extend(
@@ -439,6 +447,7 @@ impl Exchange {
                     .filter_map(convert),
             );
         }
+
         Ok(offsets)
     }
 
@@ -459,6 +468,7 @@ impl Exchange {
             .filter_map(|id| names.name(*id).ok())
             .map(Configured::Topic)
             .collect();
+
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
             for setting in self
                 .open
@@ -473,16 +483,19 @@ impl Exchange {
                 let Some(id) = names.ids.get(&name) else {
                     continue;
                 };
+
                 if setting.name == MIN_ISR
                     && let Ok(value) = value.parse()
                 {
                     read.min_isr.insert(*id, value);
                 }
+
                 // A topic without own settings needs an entry too, because its settings are known.
                 let own = read.own.entry(*id).or_default();
                 if setting.is_own && changeable.contains(setting.name.as_str()) {
                     own.insert(setting.name.clone(), value.clone());
                 }
+
                 if MONITORED_SETTINGS.contains(&setting.name.as_str()) {
                     read.effective
                         .entry(*id)
@@ -491,6 +504,7 @@ impl Exchange {
                 }
             }
         }
+
         Ok(read)
     }
 
@@ -510,9 +524,11 @@ impl Exchange {
                 self.within,
             )
             .await?;
+
         if let Some((_, code)) = answer.body.refused.first() {
             return Err(refused(*code, None));
         }
+
         let mut settings = BrokerSettings::default();
         for found in answer.body.found {
             let Some(value) = found.value else { continue };
@@ -527,6 +543,7 @@ impl Exchange {
                 (Configured::AllBrokers, false) | (Configured::Topic(_), _) => {}
             }
         }
+
         Ok(settings)
     }
 }
@@ -537,6 +554,7 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
     let leader = quorum.leader?;
     let replicas = || quorum.voters.iter().chain(&quorum.observers);
     let end = |replica: &QuorumReplica| replica.log_end_offset.and_then(offset);
+
     // The active controller counts as having fetched at the time of its answer.
     let now_ms = quorum
         .voters
@@ -547,6 +565,7 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
         let ago_ms = now_ms?.saturating_sub(voter.last_fetch_ms?);
         u64::try_from(ago_ms).ok().map(Duration::from_millis)
     };
+
     Some(QuorumReading {
         sent_at: clock::timestamp_of(answer.asked_at),
         controller: ControllerId(leader),
@@ -591,6 +610,7 @@ fn log_dirs_reading(
             }
         }
     }
+
     let sent_at = clock::timestamp_of(answer.asked_at);
     let dirs = answer.body.iter().map(log_dir_state).collect();
     LogDirsReading {
@@ -660,12 +680,14 @@ mod tests {
                     },
                 )
             };
+
             directory.forget_topics_except(&Topology {
                 topics: existing.iter().map(topic).collect(),
                 ..Topology::default()
             });
             directory.topics.ids.keys().cloned().collect::<Vec<_>>()
         };
+
         assert_eq!(names_after(&[1, 2, 3]).len(), 4);
         assert_eq!(names_after(&[2]), ["t2"]);
     }

@@ -131,6 +131,7 @@ impl Network for TcpNetwork {
             connect_within: within,
             ..lock(&self.connect).clone()
         };
+
         let opened = Connection::open(&address, &options).await;
         let open = opened.map_err(|error| CallError {
             may_have_arrived: false,
@@ -161,10 +162,12 @@ impl Network for TcpNetwork {
             directory: Arc::clone(&self.directory),
             within,
         };
+
         // A failed ping leaves the connection open. The task that pings decides when to close it.
         if request == Request::Ping {
             return exchange.send(request).await;
         }
+
         let slot = Arc::clone(&connection.open);
         let mut exchange = Box::pin(async move {
             let reply = exchange.send(request).await;
@@ -178,6 +181,7 @@ impl Network for TcpNetwork {
             }
             reply
         });
+
         // The first poll puts the request into the queue of the connection. New tasks would do that
         // in any order.
         if let Poll::Ready(reply) =
@@ -185,6 +189,7 @@ impl Network for TcpNetwork {
         {
             return reply;
         }
+
         // The task closes a connection that hangs, even if the caller does not need this reply any
         // more.
         tokio::spawn(vital(exchange))
@@ -285,6 +290,7 @@ impl From<WireError> for CallError {
             | WireError::ReadOnly { .. } => Cause::Other(ProbeError::Unsupported),
             WireError::Malformed { .. } => Cause::Other(ProbeError::Malformed),
         };
+
         Self {
             cause,
             may_have_arrived: error.sent() == Sent::Maybe,

@@ -20,6 +20,7 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
                 min_isr: None,
             },
         );
+
         for partition in topic.partitions {
             topology.partitions.insert(
                 PartitionId {
@@ -30,11 +31,13 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
             );
         }
     }
+
     if let Some(cluster) = cluster {
         topology.cluster = ClusterId(cluster.cluster_id.clone());
         topology.brokers = registrations(cluster);
         topology.add_unlisted_brokers(cluster.includes_fenced);
     }
+
     topology
 }
 
@@ -60,6 +63,7 @@ pub(super) fn registrations(cluster: &ClusterView) -> BTreeMap<BrokerId, Registr
             BrokerState::Active
         },
     };
+
     cluster
         .nodes
         .iter()
@@ -90,6 +94,7 @@ mod tests {
             nodes,
             includes_fenced,
         };
+
         let partition = PartitionView {
             index: 0,
             error: None,
@@ -100,6 +105,7 @@ mod tests {
             elr: vec![],
             offline: vec![],
         };
+
         let topic = TopicView {
             name: "t".to_owned(),
             id: Uuid::from_u128(1),

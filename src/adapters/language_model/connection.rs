@@ -53,6 +53,7 @@ pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, Mo
         bearer.set_sensitive(true);
         headers.insert(AUTHORIZATION, bearer);
     }
+
     let http = http_client(&options.base_url)
         .connect_timeout(CONNECT_TIMEOUT)
         .no_proxy();
@@ -62,6 +63,7 @@ pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, Mo
         headers,
         no_key: SecretString::default(),
     };
+
     let transport = ReqwestService::new(http.clone()).and_then(|response| async {
         checked(response)
             .await
@@ -95,6 +97,7 @@ async fn checked(response: Response) -> Result<Response, NoReview> {
         status @ 400..=499 => return Err(NoReview::Refused { status }),
         status => return Err(NoReview::ServerFailed { status }),
     }
+
     let is_stream = response
         .headers()
         .get(CONTENT_TYPE)
@@ -103,6 +106,7 @@ async fn checked(response: Response) -> Result<Response, NoReview> {
     if is_stream {
         return Ok(http::Response::new(Body::wrap(body)).into());
     }
+
     let why = |error: tower::BoxError| {
         if error.is::<LengthLimitError>() {
             NoReview::TooLarge
@@ -111,6 +115,7 @@ async fn checked(response: Response) -> Result<Response, NoReview> {
         }
     };
     let body = body.collect().await.map_err(why)?.to_bytes();
+
     // async-openai would log a body that it cannot read.
     serde_json::from_slice::<serde::de::IgnoredAny>(&body)
         .map_err(|_| NoReview::InvalidResponse)?;

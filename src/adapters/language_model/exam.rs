@@ -41,6 +41,7 @@ impl LanguageModel {
                 _ => question.grade(&review, &mut result),
             }
         }
+
         progress(questions.len(), questions.len() + 1);
         result.calls_tools = self.calls_a_tool(tools).await;
         result.total_ms = u64::try_from(clock::now().saturating_duration_since(began).as_millis())
@@ -58,6 +59,7 @@ impl LanguageModel {
                 .flatten()
                 .filter_map(|tool| tool.pointer("/function/name"))
         };
+
         match timeout(
             ANSWER_TIMEOUT,
             self.write_message(&question, tools, &unread),

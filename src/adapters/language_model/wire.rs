@@ -84,6 +84,7 @@ pub(super) fn review_request(
             )
         }),
     ];
+
     fields
         .into_iter()
         .flatten()
@@ -113,6 +114,7 @@ pub(super) fn chat_request(
             json!({ "role": "tool", "tool_call_id": call, "content": text })
         }
     };
+
     let system = json!({ "role": "system", "content": CHAT_PROMPT });
     let messages: Vec<Value> = std::iter::once(system)
         .chain(messages.iter().map(message))
@@ -139,12 +141,14 @@ impl Answer {
             self.problem = Some(NoReview::InvalidResponse);
             return;
         };
+
         let Some(message) = choices
             .pointer("/0/delta")
             .or_else(|| choices.pointer("/0/message"))
         else {
             return;
         };
+
         self.text.push_str(&text_at(message, "/content"));
         for (place, part) in (0..).zip(
             message
@@ -160,6 +164,7 @@ impl Answer {
             call.arguments
                 .push_str(&text_at(part, "/function/arguments"));
         }
+
         if !text_at(message, "/refusal").is_empty() {
             self.problem = Some(NoReview::Declined);
         } else if text_at(choices, "/0/finish_reason") == "length" {

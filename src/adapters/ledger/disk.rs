@@ -96,6 +96,7 @@ fn run(
             DiskRequest::Checkpoint(checkpoint) => write_checkpoint(&mut store, checkpoint)
                 .map(|()| DiskResult::Checkpointed(checkpoint)),
         };
+
         let failed = result.is_err();
         if results
             .send(result.unwrap_or_else(DiskResult::Failed))

@@ -79,6 +79,7 @@ impl LedgerTask {
                 _ = ticks.tick() => self.step(Input::Tick),
                 _ = member_checks.tick() => self.reconcile_members(),
             }
+
             for node in std::mem::take(&mut self.unreachable) {
                 self.step(Input::PeerUnreachable(node));
             }
@@ -96,6 +97,7 @@ impl LedgerTask {
         if status.leadership.role != RaftRole::Leading {
             return;
         }
+
         if let Some(change) = next_change(&status.members, &self.configured_members) {
             tracing::warn!(
                 ?change,

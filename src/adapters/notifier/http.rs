@@ -121,12 +121,14 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
             HeaderValue::from_str(value).map_err(|_| DeliveryError::Url)?,
         );
     }
+
     if let Some(value) = request.authorization {
         let mut value =
             HeaderValue::from_str(value.expose_secret()).map_err(|_| DeliveryError::Url)?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
+
     let sent = client
         .request(request.method, url)
         .headers(headers)
@@ -143,6 +145,7 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
     if status.is_success() {
         return Ok(answer);
     }
+
     let answer = quote(&format!("{status} {answer}"), request.url);
     Err(match status.as_u16() {
         300..=399 => DeliveryError::Redirected { host },
@@ -204,6 +207,7 @@ pub(super) async fn read_secret(path: &Path) -> Result<SecretString, DeliveryErr
     if tokio::fs::metadata(path).await.map_err(file)?.len() > SECRET_BYTES_MAX {
         return Err(bad("is too large to be a secret: check the path"));
     }
+
     let text = tokio::fs::read_to_string(path).await.map_err(file)?;
     match text.trim() {
         "" => Err(bad("is empty: write the secret into it")),
@@ -233,6 +237,7 @@ fn transport_error(host: &str, error: reqwest::Error) -> DeliveryError {
     if error.is_timeout() && !error.is_connect() {
         return DeliveryError::Unanswered { host };
     }
+
     let why = if error.is_timeout() {
         "no connection in time".to_owned()
     } else {
@@ -307,6 +312,7 @@ mod tests {
                 "{url}"
             );
         }
+
         for url in [
             "http://127.0.0.1:9093/",
             "http://[::1]:9093",
@@ -315,6 +321,7 @@ mod tests {
         ] {
             assert!(connect(url, true, None).await.is_ok(), "{url}");
         }
+
         assert!(
             connect("http://alertmanager:9093", false, None)
                 .await

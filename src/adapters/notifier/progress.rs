@@ -56,12 +56,14 @@ pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> B
             alerts.insert(new.key.clone(), alert);
             continue;
         };
+
         if alert.ended_wall_ms.take().is_some() {
             alert.version = alert.version.saturating_add(1);
             alert.began_with = alert.version;
             alert.notification = new.clone();
             continue;
         }
+
         // Another node may have noticed the same alert a little later.
         let since_wall_ms = alert.notification.since_wall_ms.min(new.since_wall_ms);
         let new = Notification {
@@ -73,6 +75,7 @@ pub(super) fn note_active(alerts: &mut SentAlerts, active: &[Notification]) -> B
             alert.notification = new;
         }
     }
+
     let is_missing = |key: &String| !active.iter().any(|notification| notification.key == *key);
     let open = alerts
         .iter()
@@ -99,6 +102,7 @@ pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
             learned = true;
             continue;
         };
+
         for (receiver, delivery) in theirs.deliveries {
             let known = own.deliveries.entry(receiver).or_default();
             if known.revision < delivery.revision {
@@ -106,6 +110,7 @@ pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
                 learned = true;
             }
         }
+
         if own.version < theirs.version {
             own.notification = theirs.notification;
             own.version = theirs.version;
@@ -114,6 +119,7 @@ pub(super) fn merge(alerts: &mut SentAlerts, other: SentAlerts) -> bool {
             learned = true;
         }
     }
+
     learned
 }
 
@@ -204,6 +210,7 @@ mod tests {
         let mut current = notification("inc-4", AlertLevel::Ticket, "b1 is down");
         let mut received = Vec::new();
         let mut is_up = true;
+
         for event in events.split(' ') {
             match event {
                 "page" => current.level = AlertLevel::Page,
@@ -217,12 +224,14 @@ mod tests {
                 "up" => is_up = true,
                 other => panic!("{other}"),
             }
+
             if ["page", "ticket", "text"].contains(&event) {
                 assert!(note_active(&mut alerts, std::slice::from_ref(&current)).is_empty());
             }
             let Some(alert) = alerts.get_mut("inc-4") else {
                 continue;
             };
+
             while is_up && let Some(change) = due_change(alert, &wishes) {
                 received.push(format!("{change:?}"));
                 let sent = alert.clone();
@@ -235,6 +244,7 @@ mod tests {
                 );
             }
         }
+
         received.join(" ")
     }
 
@@ -286,6 +296,7 @@ mod tests {
             &[notification("inc-4", AlertLevel::Page, "b1 is down")],
         );
         let mut second = first.clone();
+
         // One node has told the chat, while the other one has taken over with a new text.
         let alert = first.get_mut("inc-4").unwrap();
         let sent = alert.clone();
@@ -296,6 +307,7 @@ mod tests {
             &mut second,
             &[notification("inc-4", AlertLevel::Page, "b1 crashed")],
         );
+
         assert!(merge(&mut second, first.clone()));
         assert!(merge(&mut first, second.clone()));
         assert_eq!(first, second);
@@ -326,6 +338,7 @@ mod tests {
                 notification("b", AlertLevel::Ticket, "b"),
             ],
         );
+
         forget_old(&mut alerts, &wishes, 100 * hour_ms);
         assert_eq!(alerts.len(), 2, "active alerts stay");
         note_end(&mut alerts, "a", 100 * hour_ms);
@@ -336,6 +349,7 @@ mod tests {
             ["a"],
             "the chat has not been told about a yet"
         );
+
         forget_old(&mut alerts, &wishes, 125 * hour_ms);
         assert!(alerts.is_empty());
     }

@@ -139,6 +139,7 @@ impl Receiver {
                 webhook::send(message, url_file, secret_file, ca).await?;
             }
         }
+
         Ok(None)
     }
 }
@@ -192,6 +193,7 @@ impl Message<'_> {
             }
             None => format!("since {}", time_text(since)),
         };
+
         let command = || Some(format!("`tanist why {}`", notification.incident?));
         let more = self
             .link()

@@ -99,6 +99,7 @@ impl ReceiverTask {
                 alert,
             ))
         });
+
         // An alert that the receiver refuses must not delay the others.
         let first = due
             .min_by_key(|(failures, level, since_wall_ms, ..)| (*failures, *level, *since_wall_ms));
@@ -115,9 +116,11 @@ impl ReceiverTask {
             (false, false) => timing.takeover_wait,
             (false, true) => timing.takeover_wait_for_message,
         };
+
         if took_over < wait {
             return None;
         }
+
         let attempts = self.attempts.get(&alert.notification.key);
         let failures = attempts.map_or(0, |attempts| attempts.failures);
         let since_last = attempts.map_or(Duration::MAX, |attempts| {
@@ -136,6 +139,7 @@ impl ReceiverTask {
             AlertUpdate::Updated if !has_higher_level => timing.update_interval,
             _ => Duration::ZERO,
         };
+
         (pause <= since_last).then_some(change)
     }
 
@@ -173,6 +177,7 @@ impl ReceiverTask {
             known: &known,
             now_wall_ms: clock::wall_ms(),
         };
+
         let result = self
             .receiver
             .send(message, self.options.ca.as_deref())
@@ -189,6 +194,7 @@ impl ReceiverTask {
                 );
             }
         });
+
         result.map(drop)
     }
 
@@ -224,6 +230,7 @@ impl ReceiverTask {
                 pause
             };
         };
+
         attempts.failures = attempts.failures.saturating_add(1);
         match error {
             // The receiver works, so other alerts may arrive.

@@ -96,8 +96,10 @@ pub(super) async fn keep_silences(
                     tokio::time::sleep(GOSSIP_TIME).await;
                 }
             }
+
             compared = Some((clock::now(), wanted));
         }
+
         if let Ok(Err(_)) = tokio::time::timeout(POLL_INTERVAL, maintenance.changed()).await {
             return;
         }
@@ -130,10 +132,12 @@ impl Alertmanager<'_> {
                 self.create(*broker, maintenance, silence.as_ref()).await?;
             }
         }
+
         for silence in &existing {
             self.call(Method::DELETE, &format!("silence/{}", silence.id), None)
                 .await?;
         }
+
         Ok(())
     }
 
@@ -189,6 +193,7 @@ impl Alertmanager<'_> {
             .unwrap_or_default();
         let request = Request::json(&url, &serde_json::Value::Null, ADVICE);
         let is_secret = authorization.is_some();
+
         let request = Request {
             method,
             body,

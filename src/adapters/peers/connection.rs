@@ -55,6 +55,7 @@ impl PeerConnection {
             .peer_certificates()
             .and_then(|chain| chain.first())
             .cloned();
+
         Ok(Self::new(stream, certificate))
     }
 

@@ -99,6 +99,7 @@ mod tests {
             members: None,
             state: Bytes::from_static(b"state"),
         };
+
         let message = RaftPeerMessage {
             kind: 1,
             to: 2,
@@ -109,6 +110,7 @@ mod tests {
             snapshot: Some(snapshot),
             ..RaftPeerMessage::default()
         };
+
         Frame::Peer(PeerFrame::Raft(Box::new(message)))
     }
 

@@ -104,6 +104,7 @@ impl fmt::Display for Refusal {
                 "its messages are invalid: check that a Tanist node runs at this address"
             }
         };
+
         match self.refused_by {
             RefusedBy::ThisNode => write!(
                 f,
@@ -143,18 +144,21 @@ impl PeerIdentity {
             );
             return Err(Refusal::new(Reason::ProtocolVersion, detail));
         }
+
         if hello.kafka_cluster_id != self.cluster.0 {
             return Err(Refusal::new(
                 Reason::KafkaCluster,
                 format!("this node belongs to {}", self.cluster),
             ));
         }
+
         if hello.expected_node_id != self.node.0 || hello.node_id == self.node.0 {
             return Err(Refusal::new(
                 Reason::WrongNode,
                 format!("this node is {}", self.node),
             ));
         }
+
         if hello.config_fingerprint.as_ref() != self.config_fingerprint {
             let fingerprint = hex::encode(self.config_fingerprint.get(..6).unwrap_or_default());
             return Err(Refusal::new(
@@ -162,6 +166,7 @@ impl PeerIdentity {
                 format!("this node has fingerprint {fingerprint}"),
             ));
         }
+
         let store_id = hello.store_id.as_ref().try_into();
         let store_id = store_id.map_err(|_length| {
             Refusal::new(Reason::Malformed, "its store ID has an invalid length")

@@ -65,6 +65,7 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
             .await;
         return None;
     };
+
     // Check the certificate first, because `admit` remembers the store ID of an unknown node.
     let verified = shared
         .identity
@@ -74,6 +75,7 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         Ok(peer) => shared.admit(&peer).await.map(|()| peer.node),
         Err(refusal) => Err(refusal),
     };
+
     match admitted {
         Ok(node) => {
             connection

@@ -51,6 +51,7 @@ pub(super) async fn maintain_link(
             }
             Err(failure) => failure,
         };
+
         let reason = match failure {
             LinkFailure::Broken(error) => format!("{address}: {error}"),
             LinkFailure::Refused(refusal) => {
@@ -65,6 +66,7 @@ pub(super) async fn maintain_link(
                 reason
             }
         };
+
         shared.emit(LinkEvent::Down { node, why: reason }).await;
         sleep(backoff).await;
         backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
@@ -91,6 +93,7 @@ async fn perform_handshake(
             "it did not start with a hello",
         )),
     };
+
     let admitted = match peer {
         Ok(peer) if peer.node == node => shared.admit(&peer).await,
         Ok(peer) => Err(Refusal::new(
@@ -131,6 +134,7 @@ async fn send_until_closed(mut connection: PeerConnection, outbox: &Outbox) -> L
                 Err(error) => Err(error),
             },
         };
+
         if let Err(error) = result {
             return LinkFailure::Broken(error);
         }

@@ -65,11 +65,13 @@ impl Outbox {
             queue.status.dropped_frames = queue.status.dropped_frames.saturating_add(1);
             return SendOutcome::NotConnected;
         }
+
         let bytes = encode(Frame::Peer(frame));
         if bytes.len() > FRAME_BYTES_MAX {
             queue.status.dropped_frames = queue.status.dropped_frames.saturating_add(1);
             return SendOutcome::TooLarge;
         }
+
         queue.bytes = queue.bytes.saturating_add(bytes.len());
         queue.frames.push_back(QueuedFrame { bytes, kind });
         let mut outcome = SendOutcome::Queued;
@@ -77,6 +79,7 @@ impl Outbox {
             queue.drop_oldest();
             outcome = SendOutcome::QueuedDroppingOlder;
         }
+
         drop(queue);
         self.not_empty.notify_one();
         outcome
@@ -174,6 +177,7 @@ mod tests {
                 SendOutcome::Queued
             );
         }
+
         assert_eq!(outbox.push(raft(9_999)), SendOutcome::QueuedDroppingOlder);
         let frames = outbox.take().await;
         assert_eq!(frames.len(), FRAMES_MAX);
@@ -187,6 +191,7 @@ mod tests {
             encode(Frame::Peer(raft(2))),
             "the first Raft message is dropped"
         );
+
         assert_eq!(frames[FRAMES_MAX - 1], encode(Frame::Peer(raft(9_999))));
     }
 
@@ -216,6 +221,7 @@ mod tests {
                 ..LinkStatus::default()
             }
         );
+
         outbox.open();
         assert!(lock(&outbox.queue).take().is_empty());
     }

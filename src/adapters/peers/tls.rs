@@ -68,6 +68,7 @@ impl LoadedTls {
         for certificate in certificates(&files.ca)? {
             roots.add(certificate).map_err(unusable)?;
         }
+
         let roots = Arc::new(roots);
         let chain = certificates(&files.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|_error| {
@@ -76,6 +77,7 @@ impl LoadedTls {
                 wanted: "private key",
             }
         })?;
+
         // Name the provider. The automatic choice fails if another part of the program links a
         // second one.
         let provider = Arc::new(ring::default_provider());
@@ -85,6 +87,7 @@ impl LoadedTls {
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
+
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
             .map_err(unusable)?;
@@ -94,6 +97,7 @@ impl LoadedTls {
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
             .map_err(unusable)?;
+
         Ok(Self {
             connector: Arc::new(client).into(),
             acceptor: Arc::new(server).into(),

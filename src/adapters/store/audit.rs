@@ -108,6 +108,7 @@ impl fmt::Display for OpenedStore {
                 )?;
             }
         }
+
         match self.missing_records {
             0 => Ok(()),
             missing => write!(

@@ -49,6 +49,7 @@ impl EventFiles {
         let Some(now_ms) = events.first().map(|event| event.wall_ms) else {
             return Ok(());
         };
+
         std::fs::create_dir_all(&self.dir)?;
         let files = self.files()?;
         self.delete_old(&files);
@@ -59,6 +60,7 @@ impl EventFiles {
             Some(file) => file.path.clone(),
             None => self.dir.join(format!("{}.{EXTENSION}", file_name(now_ms))),
         };
+
         // If the last write was incomplete, the line break ends its line.
         let mut lines = if path.exists() && !ends_with_line_break(&path)? {
             b"\n".to_vec()
@@ -69,6 +71,7 @@ impl EventFiles {
             serde_json::to_writer(&mut lines, event)?;
             lines.push(b'\n');
         }
+
         File::options()
             .create(true)
             .append(true)
@@ -99,6 +102,7 @@ impl EventFiles {
                 }
             }
         }
+
         Ok(files.first().map(|file| file.first_ms))
     }
 
@@ -133,6 +137,7 @@ impl EventFiles {
                 });
             }
         }
+
         files.sort_by_key(|file| file.first_ms);
         Ok(files)
     }
@@ -232,6 +237,7 @@ mod tests {
                 .append(&[event(START_MS + hour * DAY_MS / 24)])
                 .unwrap();
         }
+
         let all = times(&files, 0);
         assert_eq!(all.len(), 40 * 24);
         assert!(all.is_sorted());
@@ -267,6 +273,7 @@ mod tests {
             .unwrap()
             .unwrap()
             .path();
+
         let text = std::fs::read(&path).unwrap();
         std::fs::write(&path, &text[..text.len() - 5]).unwrap();
         files.append(&[event(START_MS + 2)]).unwrap();

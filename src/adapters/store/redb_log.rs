@@ -83,6 +83,7 @@ impl RaftStore {
                 Err(_not_empty) => StoreError::damaged(dir, "the database file is missing"),
             });
         }
+
         let database = prepare::open_database(dir, |builder| builder.open(&path))?;
         let (store_id, writes) = read_identity(dir, &database, owner)?;
         let (write_counter, promised) = prepare::open_write_counter(dir, store_id, writes)?;
@@ -93,6 +94,7 @@ impl RaftStore {
                 promised,
             });
         }
+
         let store = Self {
             dir: dir.to_owned(),
             database,
@@ -102,6 +104,7 @@ impl RaftStore {
             failed: false,
         };
         store.check_every_entry()?;
+
         // After a crash between a write and its counter update, the counter may be one too low.
         store.write_counter.store(writes)?;
         Ok(store)
@@ -127,6 +130,7 @@ impl RaftStore {
         let log = transaction.open_table(LOG).map_err(|e| failed(e.into()))?;
         let mut entries = Vec::new();
         let mut bytes = 0_u64;
+
         for row in log.iter().map_err(|e| failed(e.into()))?.rev() {
             let (index, value) = row.map_err(|e| failed(e.into()))?;
             let entry = read_entry(&self.dir, index.value(), value.value())?;
@@ -140,6 +144,7 @@ impl RaftStore {
             }
             entries.push(entry);
         }
+
         entries.reverse();
         Ok(RecoveredState {
             hard_state,
@@ -184,12 +189,14 @@ impl RaftStore {
             rows::write_persist(&self.dir, &mut log, &mut state, persist)?;
             put(&self.dir, &mut state, WRITES, &writes.to_be_bytes())?;
         }
+
         transaction
             .commit()
             .map_err(|error| StoreError::redb(&self.dir, "writing the log", error))?;
         if persist.must_sync {
             self.write_counter.store(writes)?;
         }
+
         self.writes = writes;
         Ok(())
     }
@@ -218,6 +225,7 @@ impl RaftStore {
                 break;
             }
         }
+
         Ok(entries)
     }
 
@@ -278,6 +286,7 @@ impl RaftStore {
             }
             previous = Some(entry.index);
         }
+
         Ok(())
     }
 }
@@ -303,6 +312,7 @@ fn read_identity(
             wanted,
         });
     }
+
     if identity.kafka_cluster_id != owner.cluster.0 {
         let found = ClusterId(identity.kafka_cluster_id);
         let wanted = owner.cluster.clone();
@@ -312,6 +322,7 @@ fn read_identity(
             wanted,
         });
     }
+
     if identity.node_id != owner.node.0 {
         let found = NodeId(identity.node_id);
         let wanted = owner.node;
@@ -321,6 +332,7 @@ fn read_identity(
             wanted,
         });
     }
+
     let store_id = identity.store_id.as_ref().try_into();
     let store_id = store_id
         .map_err(|_length| StoreError::damaged(dir, "the store ID has an invalid length"))?;
@@ -350,6 +362,7 @@ mod tests {
         RaftStore::init(dir.path(), &owner, [7; 16], &first).unwrap();
         let database = Database::open(dir.path().join(DATABASE_FILE)).unwrap();
         let transaction = database.begin_write().unwrap();
+
         {
             let mut state = transaction.open_table(STATE).unwrap();
             let identity: wire::StoredIdentity = read_state(dir.path(), &state, IDENTITY).unwrap();
@@ -359,6 +372,7 @@ mod tests {
             };
             put(dir.path(), &mut state, IDENTITY, &newer.encode_to_vec()).unwrap();
         }
+
         transaction.commit().unwrap();
         drop(database);
         let error = RaftStore::open(dir.path(), &owner).unwrap_err();
@@ -373,6 +387,7 @@ mod tests {
             ),
             "{error}"
         );
+
         assert!(
             error
                 .to_string()

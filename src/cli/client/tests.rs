@@ -44,6 +44,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
     if let Some(acceptor) = tls.map(|files| acceptor(&files).unwrap()) {
         server = server.with_tls(Box::new(move || acceptor.clone()));
     }
+
     let address = ApiAddress::Tcp(format!("localhost:{}", server.address().unwrap().port()));
     let people = People::from(BTreeMap::from([(
         Person("olga".to_owned()),
@@ -53,6 +54,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
         person: Person("somebody".to_owned()),
         role: local,
     };
+
     let (answer, asked) = recorder();
     let site = Site::new(Arc::clone(&answer), local.clone(), SiteOptions::default());
     let access = Access {
@@ -62,6 +64,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
         sessions: Sessions::default(),
         start_token: None,
     };
+
     tokio::spawn(server.serve(|_| async { Ok(Bytes::new()) }, routes(site, answer, access)));
     (address, asked)
 }
@@ -96,6 +99,7 @@ impl Authority {
             params.self_signed(&key).unwrap().pem(),
         )
         .unwrap();
+
         Self {
             issuer: rcgen::Issuer::new(params, key),
             folder,
@@ -115,6 +119,7 @@ impl Authority {
             params.signed_by(&key, &self.issuer).unwrap().pem(),
         )
         .unwrap();
+
         std::fs::write(at("key"), key.serialize_pem()).unwrap();
         TlsFiles {
             cert: at("cert"),
@@ -139,6 +144,7 @@ async fn user_of_the_socket_is_identified_by_name() {
         send(&address, None, RequestId(41), &pause()).await.unwrap(),
         DONE
     );
+
     let user = nix::unistd::User::from_uid(nix::unistd::Uid::effective())
         .unwrap()
         .unwrap()
@@ -151,6 +157,7 @@ async fn user_of_the_socket_is_identified_by_name() {
             body: pause()
         }]
     );
+
     stop.send(()).unwrap();
     served.await.unwrap();
     assert!(!path.exists(), "the socket was not removed");
@@ -191,6 +198,7 @@ async fn unknown_or_missing_certificate_is_refused() {
                 .is_err()
         );
     }
+
     assert_eq!(asked.lock().unwrap().len(), 0);
 }
 
@@ -207,6 +215,7 @@ async fn plain_text_can_only_read_and_only_if_the_settings_allow_it() {
         send(&address, None, RequestId(2), &pause()).await.unwrap(),
         needs_operator("somebody")
     );
+
     let (address, _) = port(None, UserRole::Excluded).await;
     let error = send(&address, None, RequestId(1), &RequestBody::Status)
         .await
@@ -219,6 +228,7 @@ fn printed_address_parses_to_the_same_address() {
     for text in ["unix:/run/tanist.sock", "node-1.example:7403", "[::1]:7403"] {
         assert_eq!(text.parse::<ApiAddress>().unwrap().to_string(), text);
     }
+
     for text in [
         "",
         "unix:",

@@ -26,6 +26,7 @@ pub(super) fn text(compared: &Comparison) -> String {
         &with.leaderless,
         &alone.leaderless,
     ));
+
     table.add_rows(outage_rows(
         "partitions that refused acks=all writes",
         &with.acks_all_unavailable,
@@ -37,6 +38,7 @@ pub(super) fn text(compared: &Comparison) -> String {
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
     }
+
     let mut text = format!("{}\n\n", result(compared));
     for line in table.lines() {
         text.push_str(line.strip_prefix(' ').unwrap_or(&line).trim_end());
@@ -46,6 +48,7 @@ pub(super) fn text(compared: &Comparison) -> String {
         text.push_str(&note);
         text.push('\n');
     }
+
     text
 }
 
@@ -64,6 +67,7 @@ fn outage_rows(what: &str, with: &Outage, alone: &Outage) -> Vec<SummaryRow> {
             alone.total,
         ));
     }
+
     if with.ongoing.max(alone.ongoing) != 0 {
         rows.push(count_row(
             "  still out at the end",
@@ -71,6 +75,7 @@ fn outage_rows(what: &str, with: &Outage, alone: &Outage) -> Vec<SummaryRow> {
             alone.ongoing,
         ));
     }
+
     rows
 }
 
@@ -118,6 +123,7 @@ fn result(compared: &Comparison) -> String {
             longest.0, longest.1
         )
     };
+
     let mut text = if with
         .acks_all_unavailable
         .partitions
@@ -140,12 +146,14 @@ fn result(compared: &Comparison) -> String {
             )
         )
     };
+
     if compared.settings.writes != 0 {
         text.push_str(&match with.lost_records {
             0 => " No acknowledged record was lost.".to_owned(),
             lost => format!(" {} acknowledged records were LOST.", grouped(lost)),
         });
     }
+
     text
 }
 
@@ -155,6 +163,7 @@ fn notes(compared: &Comparison) -> Vec<String> {
     if compared.operator_requests != 0 || compared.settings.operator_interval.is_some() {
         alone.push_str(" and no operator");
     }
+
     let mut notes = vec![format!(
         "{alone}. Times are exact to {} ms.",
         compared.with_tanist.resolution.as_millis()
@@ -166,11 +175,13 @@ fn notes(compared: &Comparison) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     if compared.settings.mode == Mode::Observe {
         notes.push(
             "Tanist changes nothing in this scenario, because its mode is observe.".to_owned(),
         );
     }
+
     notes
 }
 
@@ -282,6 +293,7 @@ mod tests {
             lost_records: 7,
             resolution,
         };
+
         Comparison {
             settings: setting,
             operator_requests: 0,
@@ -322,6 +334,7 @@ mod tests {
             "\"Kafka alone\" has the same faults at the same times, but no Tanist. Times are \
              exact to 1 ms.",
         ];
+
         assert_eq!(words(&text), expected, "{text}");
     }
 
@@ -339,6 +352,7 @@ mod tests {
             })
             .contains("but no Tanist and no operator.")
         };
+
         assert!(!mentions_operator(0, None));
         assert!(mentions_operator(0, Some(Duration::from_secs(40))));
         assert!(mentions_operator(1, None));

@@ -162,6 +162,7 @@ mod tests {
             // People approve, not assistants.
             ("tanist approve chg-31", "tanist approve chg-31"),
         ];
+
         for (command, call) in cases {
             let text = text!("Not tanist status, but `{}`.", actions::command(command));
             assert_eq!(name_tools(&text), format!("Not tanist status, but {call}."));

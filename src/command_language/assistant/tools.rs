@@ -73,6 +73,7 @@ pub(crate) fn list() -> Vec<Tool> {
             reads(),
         ))
     };
+
     let change =
         |description: &str| json!({ "change": { "type": "string", "description": description } });
     let changes = tool(
@@ -82,6 +83,7 @@ pub(crate) fn list() -> Vec<Tool> {
         &[],
         reads(),
     );
+
     let suggest_change = tool(
         "suggest_change",
         "Suggest a change of topics, replicas, leaders or settings. Tanist answers with the \
@@ -91,6 +93,7 @@ pub(crate) fn list() -> Vec<Tool> {
         &["change"],
         ToolAnnotations::new().read_only(false).destructive(false),
     );
+
     COMMANDS
         .iter()
         .filter_map(of_command)
@@ -137,6 +140,7 @@ fn field(command: &Command, name: &str) -> Value {
             .collect();
         return json!({ "type": "string", "enum": PROBLEMS, "description": meanings.join(" ") });
     }
+
     let default =
         find_argument(command, name).and_then(|argument| argument.get_default_values().first());
     let default = default
@@ -161,6 +165,7 @@ pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
             "{tool} has no argument {unknown:?}. Its arguments are {allowed:?}"
         ));
     }
+
     let mut values = arguments
         .iter()
         .map(|(name, value)| (name, text(value)))
@@ -201,9 +206,11 @@ pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
                     None => return Err(format!("{PROBLEM} must be one of {PROBLEMS:?}")),
                 }
             }
+
             [words, last].concat()
         }
     };
+
     read_words(std::iter::once("tanist").chain(words.iter().map(String::as_str)))
         .map_err(|error| error.to_string())
 }
@@ -268,6 +275,7 @@ mod tests {
             );
             let fields = schema["properties"].as_object().unwrap();
             assert!(fields.len() <= 5, "{schema:#}");
+
             for field in fields.values() {
                 let keys: Vec<&str> = field
                     .as_object()
@@ -280,12 +288,14 @@ mod tests {
                         .all(|key| ["description", "enum", "type"].contains(key)),
                     "{schema:#}"
                 );
+
                 assert_eq!(
                     (&field["type"], field["description"] != ""),
                     (&json!("string"), true),
                     "{schema:#}"
                 );
             }
+
             assert!(
                 tool.description
                     .as_ref()
@@ -332,6 +342,7 @@ mod tests {
             .unwrap(),
             partitions
         );
+
         let failed = ["b1", "rack:a"]
             .map(|target| target.parse().unwrap())
             .into();
@@ -344,6 +355,7 @@ mod tests {
             call("whatif", json!({ "failed": "b1, rack:a", "fault": "hang" })).unwrap(),
             question
         );
+
         let since = std::time::Duration::from_secs(7200);
         let broker = Some(BrokerId(3));
         let events = RequestBody::Events(EventFilter {
@@ -360,6 +372,7 @@ mod tests {
             .unwrap(),
             events
         );
+
         let show = ChangeCommand::Show {
             change: "chg-31".parse().unwrap(),
         };
@@ -419,6 +432,7 @@ mod tests {
                 call(name, json!({ field: example })).unwrap();
             }
         }
+
         // The answers of other tools contain complete commands.
         let preview = call(
             "suggest_change",
@@ -431,6 +445,7 @@ mod tests {
             ),
             "{preview:?}"
         );
+
         call(
             "suggest_change",
             json!({ "change": "tanist change balance" }),

@@ -116,12 +116,14 @@ fn jks_blocks(
                 });
         return Ok(trusted.collect());
     }
+
     let Some(alias) = aliases
         .iter()
         .find(|alias| store.is_private_key_entry(alias))
     else {
         return Ok(Vec::new());
     };
+
     let entry = store
         .get_private_key_entry(alias, key_password.as_bytes())
         .map_err(jks_problem)?;
@@ -202,6 +204,7 @@ pub(super) fn certificates(origin: &str, blocks: &[Block]) -> Result<(String, St
             "{origin} contains no certificate: check that it is the right file and complete"
         ));
     }
+
     let owner = |block: &&Block| {
         let (_, certificate) = x509_parser::parse_x509_certificate(&block.der).ok()?;
         Some(certificate.subject().to_string())

@@ -47,10 +47,12 @@ pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
     let Some(Token::Word(class)) = tokens.next() else {
         return Err(invalid("="));
     };
+
     check_class(&class)?;
     let Some(Token::Word(_required)) = tokens.next() else {
         return Err(invalid("CLASS"));
     };
+
     let mut place = "required";
     let mut options = BTreeMap::new();
     loop {
@@ -68,6 +70,7 @@ pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
                 else {
                     return Err(invalid(place));
                 };
+
                 options.insert(name, value);
             }
             Some(Token::Semicolon) => {
@@ -114,10 +117,12 @@ fn tokens(text: &str) -> Vec<Token> {
                 Token::Word(word)
             }
         });
+
         if let Some(Token::Invalid) = tokens.last() {
             break;
         }
     }
+
     tokens
 }
 

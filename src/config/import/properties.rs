@@ -33,6 +33,7 @@ pub(super) fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, String> 
              write each letter outside ASCII as \\uXXXX, such as \\u00fc for \u{fc}"
         ));
     }
+
     let mut values = BTreeMap::new();
     let result = PropertiesIter::new(content).read_into(|key, value| {
         values.insert(key, value);
@@ -60,6 +61,7 @@ fn with_kafka_names(values: BTreeMap<String, String>) -> Result<BTreeMap<String,
                 .replace("key-store", "keystore")
                 .replace('-', ".")
         });
+
         let is_python = PYTHON_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
         let (name, value) = match spring {
             Some(name) => (
@@ -78,13 +80,16 @@ fn with_kafka_names(values: BTreeMap<String, String>) -> Result<BTreeMap<String,
             }
             None => (key.clone(), value),
         };
+
         if let Some((other, _)) = renamed.get(&name).filter(|(_, present)| *present != value) {
             return Err(format!(
                 "{other} and {key} set {name} to different values: remove one of them"
             ));
         }
+
         renamed.insert(name, (key, value));
     }
+
     Ok(renamed
         .into_iter()
         .map(|(name, (_, value))| (name, value))
@@ -99,6 +104,7 @@ pub(super) fn resolve(key: &str, value: &str, sources: &Sources<'_>) -> Result<S
         let Some((reference, after)) = after.split_once('}') else {
             break;
         };
+
         resolved.push_str(before);
         match reference.split_once(':') {
             Some((provider, name)) => resolved.push_str(&look_up(key, provider, name, sources)?),
@@ -110,8 +116,10 @@ pub(super) fn resolve(key: &str, value: &str, sources: &Sources<'_>) -> Result<S
                 ));
             }
         }
+
         rest = after;
     }
+
     resolved.push_str(rest);
     Ok(resolved)
 }
@@ -134,6 +142,7 @@ fn look_up(key: &str, provider: &str, name: &str, sources: &Sources<'_>) -> Resu
                      permissions"
                 )
             })?;
+
             let mut entries =
                 parse(&content).map_err(|reason| format!("{key} uses {path}: {reason}"))?;
             entries.remove(entry).ok_or_else(|| {

@@ -154,6 +154,7 @@ fn references_are_replaced_by_their_values() {
         "{}",
         imported.settings
     );
+
     assert_eq!(content(&imported, "kafka.password"), "from-file");
     assert!(
         imported.to_do.iter().any(|text| text.contains("SASL_SSL")),
@@ -178,6 +179,7 @@ fn oauth_client_is_imported() {
             imported.settings
         );
     }
+
     assert_eq!(content(&imported, "kafka.password"), "s");
 }
 
@@ -194,6 +196,7 @@ fn values_that_would_be_cut_or_changed_are_refused() {
         "sasl.mechanism=PLAIN\nsasl.username=u\nsasl.password=p\u{fc}",
         "line 4 contains a letter",
     );
+
     let url = "sasl.oauthbearer.token.endpoint.url=https://a/b";
     login(
         &format!("sasl.mechanism=OAUTHBEARER\n{url}\nsasl.oauthbearer.extensions=a=1,b"),
@@ -205,6 +208,7 @@ fn values_that_would_be_cut_or_changed_are_refused() {
         certificate().split_once("-----END").unwrap().0
     )
     .replace('\n', " ");
+
     refused(
         &format!("security.protocol=SSL\nssl.truststore.certificates={damaged}\n"),
         "damaged certificate",
@@ -226,6 +230,7 @@ fn unsupported_logins_are_explained() {
         &format!("sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={token}"),
         "delegation token",
     );
+
     check(
         "sasl.mechanism=PLAIN",
         "user name or the password is missing",
@@ -250,6 +255,7 @@ fn unusable_certificates_are_explained() {
         "ssl.truststore.location=java8-truststore.jks\nssl.truststore.password=no",
         "correct ssl.truststore.password",
     );
+
     check(
         "ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit",
         "correct ssl.key.password",
@@ -262,6 +268,7 @@ fn unusable_certificates_are_explained() {
         "ssl.truststore.location=missing.pem",
         "cannot read missing.pem",
     );
+
     let key = "-----BEGIN ENCRYPTED PRIVATE KEY----- MA== -----END ENCRYPTED PRIVATE KEY-----";
     check(
         &format!("ssl.certificate.location=keystore.pem\nssl.keystore.key={key}"),
@@ -283,6 +290,7 @@ fn files_of_spring_and_python_keep_their_encryption() {
          spring.kafka.ssl.trust-store-location=file:keystore.pem\n\
          spring.kafka.properties.sasl.jaas.config=a.PlainLoginModule required username=\"tanist\" \
          password=\"secret\";\n";
+
     for text in [python, spring] {
         let imported = run(text).unwrap();
         let expected = SCRAM_SETTINGS
@@ -292,6 +300,7 @@ fn files_of_spring_and_python_keep_their_encryption() {
         assert_eq!(content(&imported, "kafka.password"), "secret");
         assert!(imported.ignored.is_empty(), "{:?}", imported.ignored);
     }
+
     refused(
         "sasl.mechanism=PLAIN\nsasl.username=tanist\n",
         "security.protocol is missing",

@@ -95,6 +95,7 @@ impl HistoryReader {
             RequestBody::Replay(question) => self.replay(question).await,
             _ => return None,
         };
+
         Some(answered.unwrap_or_else(history_unavailable))
     }
 
@@ -110,6 +111,7 @@ impl HistoryReader {
         problems.extend(self.permission_problem.borrow().text.clone());
         problems.extend(receiver_problems(&self.receiver_problems.borrow()));
         let committed = self.heads.borrow().get(&self.me).copied();
+
         if let (Ok(head), Some(committed)) = (self.store.head().await, committed)
             && head
                 .index
@@ -122,6 +124,7 @@ impl HistoryReader {
                 head.index, committed.index
             ));
         }
+
         problems
     }
 
@@ -130,11 +133,13 @@ impl HistoryReader {
         let Some(status) = ledger.status(Duration::from_secs(1)).await else {
             return vec!["This node's Raft log does not answer: check its disk.".to_owned()];
         };
+
         let configured = self.peers.iter().copied().chain([self.me]).collect();
         let mut problems = membership_problems(&status.peer.members, &configured);
         for (node, reason) in &status.refusals {
             problems.push(format!("The connection to {node} was refused: {reason}."));
         }
+
         for (node, link) in status
             .links
             .iter()
@@ -146,6 +151,7 @@ impl HistoryReader {
                  and reachable."
             ));
         }
+
         problems
     }
 
@@ -190,6 +196,7 @@ impl HistoryReader {
             })?;
             lines.push(String::from_utf8_lossy(&header).into_owned());
         }
+
         let limit = PageLimit {
             records_max: PageLimit::MAX.records_max,
             bytes_max: EXPORT_PAGE_BYTES_MAX,
@@ -200,6 +207,7 @@ impl HistoryReader {
             .last()
             .filter(|_| page.more)
             .map(|link| RecordIndex(link.index.0.saturating_add(1)));
+
         lines.extend(
             page.links
                 .iter()
@@ -248,6 +256,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
                 .to_owned(),
         ];
     }
+
     let is_learner = |node: &&NodeId| members.learners.contains(node);
     let is_absent =
         |node: &&NodeId| !members.voters.contains(node) && !members.learners.contains(node);
@@ -260,6 +269,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
              leader's settings list it."
         )
     });
+
     let removed = members.voters.difference(configured).map(|node| {
         format!(
             "{node} still votes, although the settings no longer list it: the new node replaces \

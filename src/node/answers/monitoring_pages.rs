@@ -83,10 +83,12 @@ impl MonitoringPages {
         let status = self.status().await?;
         let handler = Arc::clone(&self.handler);
         let addresses = (self.broker_addresses)();
+
         // Each node knows all topics. If all of them showed the topics, dashboards would add them
         // up.
         let shows_topics = self.topic_metric_names == TopicMetricNames::KafkaExporter
             && status.leader == Some(status.node);
+
         // In a large cluster this takes some milliseconds, which the event loop must not wait for.
         let text = tokio::task::spawn_blocking(move || {
             let AnswerSettings {
@@ -105,6 +107,7 @@ impl MonitoringPages {
                     },
                 )
             });
+
             let logins = handler.kafka.login_problems();
             let groups = handler.groups.borrow().clone();
             Metrics {
@@ -117,6 +120,7 @@ impl MonitoringPages {
             }
             .encode(format)
         });
+
         match text.await {
             Ok(Ok(text)) => Ok(text.into()),
             Ok(Err(_)) | Err(_) => Err(PageUnavailable(

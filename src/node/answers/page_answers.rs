@@ -61,6 +61,7 @@ impl PageAnswers {
             }
             return answer;
         };
+
         let recent = {
             let answers = &mut self.kept.lock().await.answers;
             answers.retain(|_, answer| !answer.has_expired());
@@ -73,6 +74,7 @@ impl PageAnswers {
                     .or_insert_with(|| Arc::new(Recent::for_duration(reuse_for))),
             )
         };
+
         let answer = recent.get(self.handler.handle(request)).await;
         if let OperatorResponse::Status(status) = &answer {
             let incidents = status
@@ -89,6 +91,7 @@ impl PageAnswers {
                 };
             }
         }
+
         answer
     }
 }

@@ -98,6 +98,7 @@ impl RequestHandler {
             }
             _ => false,
         };
+
         let unknown = if is_empty {
             self.monitor.with(|monitor| monitor.unknown_name(&body))
         } else {
@@ -117,6 +118,7 @@ impl RequestHandler {
         {
             return self.with_leaders(&request, answer).await;
         }
+
         match &request.body {
             RequestBody::PlanList => self
                 .plans(&request)
@@ -194,6 +196,7 @@ impl RequestHandler {
                 .review(&review.brief, DRY_RUN_REVIEW_TIMEOUT)
                 .await;
         }
+
         answer
     }
 
@@ -219,6 +222,7 @@ impl RequestHandler {
                 answer = shown;
             }
         }
+
         answer
     }
 
@@ -236,6 +240,7 @@ impl RequestHandler {
             timeout: self.detect_timeout,
             isolate_after: self.isolate_after,
         };
+
         match checkup::check_for_node(&self.kafka, known).await {
             Some(checkup) => OperatorResponse::Checkup(Box::new(checkup.into())),
             None => NO_METADATA,
@@ -267,6 +272,7 @@ impl RequestHandler {
             }
             _ => BTreeSet::new(),
         };
+
         let topology = self.monitor.with(|monitor| {
             monitor
                 .readings()
@@ -277,6 +283,7 @@ impl RequestHandler {
         let sentence = sentence.clone();
         let focus = focus.clone();
         let now = self.clock.utc();
+
         let found = tokio::task::spawn_blocking(move || {
             let names = Names {
                 groups,
@@ -293,6 +300,7 @@ impl RequestHandler {
                 },
             )
         });
+
         found.await.map_or(NO_METADATA, |found| {
             OperatorResponse::Interpreted(Box::new(found))
         })
@@ -352,6 +360,7 @@ impl RequestHandler {
             view.advice
                 .extend(advise_timeouts(&self.events, mode, self.clock.wall_ms()).await);
         }
+
         answer
     }
 
@@ -368,6 +377,7 @@ impl RequestHandler {
         else {
             return answer;
         };
+
         if let Some(broker) = question.only_broker()
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))
             && let Ok(status) = self.status(request).await
@@ -379,6 +389,7 @@ impl RequestHandler {
                 .collect();
             add_leadership(explanation, &view, &failed);
         }
+
         if let Some(incident) = question.incident
             && explanation.found == AnswerFound::Yes
             && let OperatorResponse::Groups(view) = self.consumer_groups(request, incident).await
@@ -387,6 +398,7 @@ impl RequestHandler {
                 .lines
                 .push(format!("  consumer groups: {}", consumer_groups(&view)));
         }
+
         if let Some((partition, at)) = question.partition.clone().zip(question.moment)
             && let OperatorResponse::PastPartition(view) =
                 self.past_partition(PastPartition { partition, at }).await
@@ -395,6 +407,7 @@ impl RequestHandler {
             explanation.lines.insert(0, past_partition(&view));
             explanation.found = AnswerFound::Yes;
         }
+
         answer
     }
 
@@ -452,6 +465,7 @@ impl RequestHandler {
         {
             view.problems.push(self.describe_wrong_cluster().await);
         }
+
         match self.history_reader.plans(Vec::new(), &view.incidents).await {
             Ok(plans) => view.plans.extend(plans.into_iter().map(|plan| PlanSummary {
                 digest: plan.digest,
@@ -462,6 +476,7 @@ impl RequestHandler {
                 .problems
                 .push(format!("This node's audit log does not answer: {error}.")),
         }
+
         Ok(view)
     }
 
@@ -481,6 +496,7 @@ impl RequestHandler {
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join(", ");
+
         format!(
             "The brokers at {brokers} belong to {brokers_cluster}, but this node belongs to \
              {node_cluster}, so it sends no changes. Correct kafka.bootstrap.servers, or run \
@@ -503,6 +519,7 @@ impl RequestHandler {
         let OperatorResponse::Plans(active) = answer else {
             return Err(Box::new(answer));
         };
+
         let view = self.status(request).await?;
         self.history_reader
             .plans(active, &view.incidents)
@@ -515,10 +532,12 @@ impl RequestHandler {
         if let RequestBody::Groups(query) = &request.body {
             return self.answer_about_groups(query.clone()).await;
         }
+
         let asked_at = self.clock.now();
         if let RequestBody::RestartCheck(_) | RequestBody::RestartStatus = &request.body {
             self.await_metadata(asked_at).await;
         }
+
         let status = match self.controller_status(request).await {
             Ok(status) => status,
             Err(answer) => return *answer,
@@ -534,6 +553,7 @@ impl RequestHandler {
             ));
             view.risks.sort();
         }
+
         answer
     }
 
@@ -549,6 +569,7 @@ impl RequestHandler {
         {
             return OperatorResponse::NotFound(unknown);
         }
+
         let report = self.groups.borrow().clone();
         let answer = tokio::task::spawn_blocking(move || Some(report?.answer(&query))).await;
         answer
@@ -581,6 +602,7 @@ impl RequestHandler {
         {
             return OperatorResponse::OutcomeUnknown;
         }
+
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => OperatorResponse::OutcomeUnknown,

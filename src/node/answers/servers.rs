@@ -42,5 +42,6 @@ pub(crate) fn start_servers(
         let site = Site::new(for_page, access.local.clone(), site);
         http.serve(answer, routes(site, for_commands, access)).await;
     });
+
     (socket, http)
 }

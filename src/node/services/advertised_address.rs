@@ -33,15 +33,18 @@ pub(crate) async fn check_advertised_address(
         } else {
             try_connect(&kafka).await.err()
         };
+
         let found = if let Some(ConnectError::WrongAddress { message, .. }) = result {
             Some(message + ".")
         } else {
             None
         };
+
         // A broker that shuts down can answer once, and refuse the next connection.
         if (found.is_none() || found == last) && found != *problem.borrow() {
             problem.send_replace(found.clone());
         }
+
         last = found;
         let is_known = problem.borrow().is_some();
         tokio::time::sleep(if is_known {

@@ -38,6 +38,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
             },
         }
     });
+
     let receiver = |name: &str, level_min, kind| Receiver {
         name: name.to_owned(),
         level_min,
@@ -51,6 +52,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
             ReceiverKind::PagerDuty { url, key_file },
         )
     });
+
     let slack_bot = settings
         .slack_token_file
         .clone()
@@ -60,6 +62,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
         token_file,
         channel,
     });
+
     let slack = slack_bot
         .or_else(|| {
             settings
@@ -69,6 +72,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
         })
         .map(|kind| receiver("Slack", settings.slack_level, kind));
     let teams = settings.teams_webhook_file.clone();
+
     let teams = teams.map(|url_file| {
         receiver(
             "Microsoft Teams",
@@ -80,6 +84,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
         .webhook_url_file
         .clone()
         .zip(settings.webhook_secret_file.clone());
+
     let webhook = webhook.map(|(url_file, secret_file)| {
         receiver(
             "webhook",
@@ -90,6 +95,7 @@ fn receivers(settings: &AlertsSection) -> Vec<Receiver> {
             },
         )
     });
+
     alertmanagers
         .chain(pagerduty)
         .chain(slack)
@@ -122,9 +128,11 @@ pub(crate) async fn start_notifier(
         file: settings.node.data_dir.join("sent-alerts.json"),
         timing: NotifierTiming::default(),
     };
+
     let (to_driver, from_peers) = mpsc::channel(PEER_MESSAGES_MAX);
     let (to_peers, mut outgoing) = mpsc::channel::<SentAlerts>(PEER_MESSAGES_MAX);
     let peers: Vec<_> = settings.other_peers().map(|peer| peer.id).collect();
+
     // The task ends with the notifier.
     tokio::spawn(async move {
         while let Some(alerts) = outgoing.recv().await {
@@ -171,6 +179,7 @@ pub(crate) async fn test(settings: &AlertsSection, level: AlertLevel) -> Vec<Sam
             now,
         )
     };
+
     let receivers = receivers(settings);
     let results = receivers.iter().map(|receiver| async {
         let result = send_sample(
@@ -185,5 +194,6 @@ pub(crate) async fn test(settings: &AlertsSection, level: AlertLevel) -> Vec<Sam
             problem: result.err().map(|error| error.to_string()),
         }
     });
+
     join_all(results).await
 }

@@ -75,6 +75,7 @@ pub(crate) fn watch_groups(
         reports,
         alerts,
     };
+
     std::thread::Builder::new()
         .name("groups".to_owned())
         .spawn(move || {
@@ -89,6 +90,7 @@ pub(crate) fn watch_groups(
                 }
             }
         })?;
+
     Ok((reported, raised))
 }
 
@@ -115,6 +117,7 @@ impl GroupWatch {
                 tokio::time::sleep(METADATA_CHECK_INTERVAL).await;
                 continue;
             };
+
             let report = Arc::new(self.read(&mut reader, &mut groups, &context).await);
             let pause = report
                 .all
@@ -124,6 +127,7 @@ impl GroupWatch {
                 .clamp(PAUSE_MIN, PAUSE_MAX);
             let alerts = report.alerts(&self.ignored);
             self.reports.send_replace(Some(Arc::clone(&report)));
+
             // The controller is gone only while the node stops.
             let _ = self.alerts.send(alerts).await;
             // A reading counts until the next one, so that the charts of a large cluster have no
@@ -158,6 +162,7 @@ impl GroupWatch {
             }
             questions = groups.note_past(&reader.look_up_times(topology, questions).await);
         }
+
         // The brokers have answered more pings meanwhile.
         let newest = self.monitor.with(|monitor| monitor.group_context());
         groups.report(reading, newest.as_ref().unwrap_or(context), reader.cost())

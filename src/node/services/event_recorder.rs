@@ -58,6 +58,7 @@ pub(crate) async fn record_events(
     };
     let mut ticks = interval(COMPARE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         ticks.tick().await;
         let Some(state) = monitor.with(|monitor| monitor.cluster_state()) else {
@@ -82,11 +83,13 @@ impl EventRecorder {
             found.push(ClusterChange::Started { last_seen_wall_ms });
             self.last = last;
         }
+
         if let Some(last) = &self.last {
             state.keep_unread_from(last);
             self.late.correct(&mut state, last);
             found.extend(changes(last, &state));
         }
+
         let events: Vec<ClusterEvent> = found
             .into_iter()
             .map(|change| ClusterEvent { wall_ms, change })
@@ -101,6 +104,7 @@ impl EventRecorder {
             self.unsaved = false;
             self.saved_at = Some(clock::now());
         }
+
         match &written {
             Err(error) if !self.failing => {
                 let dir = self.files.dir().display();
@@ -108,6 +112,7 @@ impl EventRecorder {
             }
             Err(_) | Ok(()) => {}
         }
+
         // Without events, nothing is written, so the disk may still be full.
         self.failing = written.is_err() || (self.failing && events.is_empty());
         self.last = Some(state);
@@ -140,6 +145,7 @@ pub(crate) async fn list_events(
             recorded_since_wall_ms,
         })
     });
+
     answer(read.await, |view| OperatorResponse::Events(Box::new(view)))
 }
 
@@ -186,12 +192,14 @@ pub(crate) async fn find_past_partition(
             }
             Some(_) | None => past_state(partition.number, at_wall_ms, &events, now.as_ref()),
         };
+
         Ok(PastPartitionView {
             partition,
             at_wall_ms,
             state,
         })
     });
+
     answer(read.await, |view| {
         OperatorResponse::PastPartition(Box::new(view))
     })

@@ -106,6 +106,7 @@ impl History {
                 _ = fetches.tick() => self.fetch_missing(),
             }
         }
+
         self.checkpoint().await;
         if let Err(error) = self.store.close().await {
             tracing::warn!(%error, "the audit log was not closed cleanly");
@@ -157,8 +158,10 @@ impl History {
             } else {
                 break;
             }
+
             self.pending_records.pop_front();
         }
+
         self.store(batch, head, raft_index).await;
     }
 
@@ -221,6 +224,7 @@ impl History {
         if self.head == self.checkpoint_head {
             return;
         }
+
         match self.store.checkpoint().await {
             Ok(head) => {
                 self.checkpoint_head = head;
@@ -245,6 +249,7 @@ impl History {
             self.open_fetch_id = None;
             return;
         }
+
         self.last_fetch_id = self.last_fetch_id.wrapping_add(1);
         let position = usize::try_from(self.last_fetch_id).unwrap_or_default() % self.peers.len();
         if let Some(peer) = self.peers.get(position) {
@@ -281,6 +286,7 @@ impl History {
         let Ok(page) = self.store.find(AuditQuery::range(from, limit)).await else {
             return;
         };
+
         let records = page
             .links
             .into_iter()
@@ -292,6 +298,7 @@ impl History {
             last: !page.more,
             head_record_index: self.head.index.0,
         };
+
         self.ledger.send(to, PeerFrame::HistoryChunk(chunk));
     }
 
@@ -301,6 +308,7 @@ impl History {
         if chunk.first_record_index != self.head.next_index().0 || chunk.records.is_empty() {
             return;
         }
+
         let mut batch = Vec::new();
         let mut head = self.head;
         for bytes in chunk.records {
@@ -309,6 +317,7 @@ impl History {
                     "{from} sent an invalid record; requesting it from another node"
                 );
             };
+
             head = head.extend(&bytes);
             if head.index == self.committed_head.index && head != self.committed_head {
                 return self
@@ -317,8 +326,10 @@ impl History {
                     ))
                     .await;
             }
+
             batch.push(new_record(head, bytes.to_vec(), &record));
         }
+
         let raft_index = self.stored_raft_index;
         self.store(batch, head, raft_index).await;
         self.store_pending().await;

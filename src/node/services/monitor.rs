@@ -52,6 +52,7 @@ pub(crate) fn monitor_records(
             }
         }
     });
+
     receiver
 }
 
@@ -77,6 +78,7 @@ pub(crate) async fn sample_trends(
                     .note_topics(&traffic.unwrap_or_default(), wall_ms)
             });
         });
+
         // The task fails only if it panics or the runtime stops.
         let _ = sample.await;
     }

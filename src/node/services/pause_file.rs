@@ -47,6 +47,7 @@ mod tests {
             check(&path.join("below a file")).await,
             PauseFile::Unreadable
         );
+
         let (changes, mut reported) = mpsc::channel(4);
         let watching = tokio::spawn(watch(path.clone(), PauseFile::Present, changes));
         std::fs::remove_file(&path).unwrap();

@@ -40,6 +40,7 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
             Err(error) => last_error = error.to_string(),
         }
     }
+
     if login_failed {
         PermissionReply::LoginFailed
     } else {
@@ -83,6 +84,7 @@ impl PermissionReply {
             // `tanist status` already names the problem with the login.
             _ => return None,
         };
+
         Some(text.to_owned())
     }
 
@@ -115,6 +117,7 @@ pub(crate) async fn check_permissions(
             reply,
             PermissionReply::Unanswered(_) | PermissionReply::LoginFailed
         );
+
         // If Kafka does not answer this time, the last answer still counts. The probe reports that
         // Kafka is unreachable.
         if answered || !known {
@@ -134,12 +137,14 @@ pub(crate) async fn check_permissions(
                 sender.send_replace(problem);
             }
         }
+
         known |= answered;
         let pause = if known {
             PERMISSION_CHECK_INTERVAL
         } else {
             PERMISSION_RETRY_INTERVAL
         };
+
         // The node is stopping if the channel has closed.
         if let Ok(Err(_closed)) = tokio::time::timeout(pause, mode.changed()).await {
             return;

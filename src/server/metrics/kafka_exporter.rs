@@ -33,6 +33,7 @@ pub(super) fn write(
         "Number of brokers",
         [(NO_LABELS, brokers.clone().count())],
     )?;
+
     let info = brokers.filter_map(|(id, _)| {
         let (host, port) = addresses.get(id)?;
         Some((
@@ -43,6 +44,7 @@ pub(super) fn write(
             1_u32,
         ))
     });
+
     page.gauge("kafka_broker_info", "Always 1", info)?;
     let mut log_ends = metrics.log_ends.sorted_lookup();
     let rows = topology
@@ -59,6 +61,7 @@ pub(super) fn write(
                 log_end,
             })
         });
+
     let rows: Vec<PartitionRow<'_>> = rows.collect();
     let topics = rows.chunk_by(|row, next| row.topic == next.topic);
     let counts =
@@ -71,6 +74,7 @@ pub(super) fn write(
         });
         page.gauge(name, help, values)
     };
+
     each(
         "kafka_topic_partition_current_offset",
         "End of the leader's log",
@@ -84,6 +88,7 @@ pub(super) fn write(
         "Number of replicas",
         |row| u64::try_from(row.partition.replicas.len()).ok(),
     )?;
+
     each(
         "kafka_topic_partition_in_sync_replica",
         "Number of replicas in sync",
@@ -100,6 +105,7 @@ pub(super) fn write(
             )
         },
     )?;
+
     each(
         "kafka_topic_partition_under_replicated_partition",
         "Whether a replica is not in sync",
@@ -121,6 +127,7 @@ pub(super) fn write_groups(
         "Start of the leader's log",
         starts,
     )?;
+
     let groups = &report.all.groups;
     let members = groups.iter().filter_map(|group| {
         Some((
@@ -130,6 +137,7 @@ pub(super) fn write_groups(
     });
     page.gauge("kafka_consumergroup_members", "Number of members", members)?;
     let known = groups.iter().filter(|group| group.progress.is_known());
+
     let times = known.map(|group| {
         (
             [("consumergroup", group.name.as_str())],
@@ -141,6 +149,7 @@ pub(super) fn write_groups(
         "Age of the oldest record that the group has not read",
         times,
     )?;
+
     let mut each_and_sum = |name: &str, help: &str, value: fn(&GroupPartition) -> Option<u64>| {
         let mut sums: BTreeMap<[(&str, &str); 2], u64> = BTreeMap::new();
         let rows = groups
@@ -156,6 +165,7 @@ pub(super) fn write_groups(
             *sum = sum.saturating_add(value);
             Some(((labels, [("partition", row.partition.number)]), value))
         });
+
         page.gauge(name, help, values)?;
         page.gauge(
             &format!("{name}_sum"),
@@ -163,6 +173,7 @@ pub(super) fn write_groups(
             sums,
         )
     };
+
     each_and_sum(
         "kafka_consumergroup_current_offset",
         "Committed offset",

@@ -36,6 +36,7 @@ fn topology() -> Topology {
             },
         )
     };
+
     let brokers = [
         broker(1, "a", BrokerState::Active),
         broker(2, "b", BrokerState::Active),
@@ -49,6 +50,7 @@ fn topology() -> Topology {
         elr: [].into(),
         reassigning: isr.len() == 2 && replicas.len() == 3,
     };
+
     let healthy = [1, 1, 1, 2].map(|leader| partition(Some(leader), &[1, 2], &[1, 2]));
     let others = [
         partition(Some(2), &[2, 3], &[2]),
@@ -88,6 +90,7 @@ fn observations() -> Vec<Fact> {
                 },
             )
         });
+
         OffsetsReading {
             broker: BrokerId(broker),
             sent_at: NOW,
@@ -95,6 +98,7 @@ fn observations() -> Vec<Fact> {
             high_watermarks: BTreeMap::new(),
         }
     };
+
     let ping = |broker: i32, ms| Fact::Ping {
         broker: BrokerId(broker),
         listener: Listener("CLIENTS".into()),
@@ -109,6 +113,7 @@ fn observations() -> Vec<Fact> {
         volume_bytes,
         cordoned: Some(false),
     };
+
     let topology_reading = TopologyReading {
         topology: Arc::clone(&topology),
         sources: [].into(),
@@ -149,6 +154,7 @@ fn status(observations: &[Fact]) -> StatusView {
         isolate_after: None,
         pause_file: PauseFile::Absent,
     };
+
     let mut controller = Controller::new(options, State::default());
     let now = Now {
         at: NOW,
@@ -163,6 +169,7 @@ fn status(observations: &[Fact]) -> StatusView {
             }),
         );
     }
+
     let request = OperatorRequest {
         id: RequestId(1),
         by: Person("test".to_owned()),
@@ -176,6 +183,7 @@ fn status(observations: &[Fact]) -> StatusView {
         },
         _ => None,
     });
+
     status.expect("a status")
 }
 
@@ -189,9 +197,11 @@ fn metrics(silence: Duration) -> Metrics {
             fact: fact.clone(),
         });
     }
+
     for (_, record) in history() {
         monitor.note_record(&record);
     }
+
     let status = Arc::new(status(&observations));
     let cluster = monitor.metrics(NOW.plus(silence), Duration::from_secs(12), 3);
     let addresses = [1, 2, 3]
@@ -202,6 +212,7 @@ fn metrics(silence: Duration) -> Metrics {
         expiring_certificates: vec![expiring],
         ..LoginProblems::default()
     };
+
     Metrics {
         status,
         cluster,
@@ -342,6 +353,7 @@ fn format_depends_on_the_accept_header() {
         open_metrics
             .contains("\n# TYPE tanist_leader_changes counter\ntanist_leader_changes_total 0\n")
     );
+
     assert!(open_metrics.ends_with("# EOF\n"));
 }
 
@@ -437,6 +449,7 @@ fn all_metrics_are_documented() {
             .map(|label| label.split('=').next().unwrap())
             .filter(|name| *name != "le")
             .collect();
+
         writeln!(
             rows,
             "| `{name}` | {} | {} | {help} |",
@@ -445,6 +458,7 @@ fn all_metrics_are_documented() {
         )
         .unwrap();
     }
+
     let text = format!("{METRICS_PAGE}{rows}");
     expect_file!["../../../docs/metrics.md"].assert_eq(&text);
 }

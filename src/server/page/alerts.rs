@@ -37,6 +37,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let mut alerts: Vec<&Notification> = status.alerts.iter().collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
     let (sign, headline, more) = verdict(&alerts, status);
+
     let parts = vec![
         parts::verdict(sign, &headline, more),
         html! { section.part id="open" { (open(&alerts, status.now_wall_ms, &site.visitor)) } },
@@ -61,6 +62,7 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
             "Tanist's nodes have no leader: the page Cluster shows what this node sees.",
         );
     }
+
     let count = |level| alerts.iter().filter(|alert| alert.level == level).count();
     match (count(AlertLevel::Page), count(AlertLevel::Ticket)) {
         // An alert waits some seconds, because most failures end by themselves.
@@ -135,6 +137,7 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
     let OperatorResponse::Records(entries) = site.ask(newest).await else {
         return html! {};
     };
+
     let mut last: BTreeMap<&str, &Notification> = BTreeMap::new();
     let mut ended: Vec<(u64, &Notification)> = Vec::new();
     for entry in &entries {
@@ -155,6 +158,7 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
             _ => {}
         }
     }
+
     let time = |wall_ms| render::time_text(wall_ms, status.now_wall_ms);
     html! { @if !ended.is_empty() {
         header { div { h2 { "Ended" } " " p { "Earlier ones are in the " a href="/audit" { "audit log" } "." } } }
@@ -208,6 +212,7 @@ fn counted(risk: &Risk) -> Markup {
         Risk::UnevenLeaders { broker, .. } => link(only(|filter| filter.leader = Some(*broker))),
         _ => return html! {},
     };
+
     html! { p.soft { (links) } }
 }
 

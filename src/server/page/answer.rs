@@ -59,6 +59,7 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
         }
         _ => other(site, answer, &text, attempt),
     };
+
     framed(site, StatusCode::OK, parts, &text.plain()).await
 }
 
@@ -145,6 +146,7 @@ fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
             start(site, view, attempt),
         ),
     };
+
     let more = with_controls(&more, &site.visitor);
     let actions = html! { (actions) (back(attempt, "Back")) };
     vec![
@@ -164,6 +166,7 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
     if !parts::may(&site.visitor, &request) {
         return html! {};
     }
+
     let may_approve =
         site.visitor.role >= UserRole::Approver && !changes::needs_second_person(site);
     let (label, approves) = match view.summary.approvals_needed {
@@ -204,6 +207,7 @@ fn other(site: &Site, answer: &OperatorResponse, text: &Text, attempt: &Attempt)
             (parts::first_sentence(&first), lines.plain())
         }
     };
+
     vec![
         parts::verdict_with(
             sign,

@@ -70,6 +70,7 @@ impl Search {
                 self.about
             ));
         }
+
         let is_time = self.from.is_empty() || self.from.parse::<Moment>().is_ok();
         (!is_time).then(|| {
             format!(
@@ -96,6 +97,7 @@ pub(super) async fn page(
         // People want to read on from this time.
         records.reverse();
     }
+
     let sign = if mistake.is_some() {
         Sign::Warning
     } else {
@@ -108,6 +110,7 @@ pub(super) async fn page(
         }
         Some(_) => format!("This is what Tanist recorded about {}.", search.about),
     });
+
     let more = html! {
         "Tanist records every decision, also the decision to do nothing. " code { "tanist audit verify" } " detects changed records."
     };
@@ -129,6 +132,7 @@ pub(super) async fn page(
             }
         }
     };
+
     let verdict = parts::verdict_with(sign, &headline, &more, &buttons);
     Ok(Page {
         title: "Audit log".to_owned(),
@@ -158,6 +162,7 @@ async fn first_record(
     let Some(from_ms) = moment.and_then(|moment| moment_ms(moment, status.now_wall_ms)) else {
         return Ok(search.first.parse().ok().map(RecordIndex));
     };
+
     let mut low = 1;
     let mut high = status.audit.index.0.saturating_add(1);
     while low < high {
@@ -175,6 +180,7 @@ async fn first_record(
             other => return Err(PageError::Unanswered(Box::new(other))),
         }
     }
+
     Ok(Some(RecordIndex(low)))
 }
 
@@ -195,6 +201,7 @@ async fn find(
                 .collect()
         }
     };
+
     let mut found = BTreeMap::new();
     for incident in incidents {
         let list = RequestBody::AuditList {
@@ -209,6 +216,7 @@ async fn find(
             other => return Err(PageError::Unanswered(Box::new(other))),
         }
     }
+
     let limit = usize::try_from(RECORDS_MAX).unwrap_or(usize::MAX);
     let surplus = if first.is_some() {
         0
@@ -235,6 +243,7 @@ pub(super) async fn export(site: Site) -> Response {
             (site, next),
         ))
     });
+
     let headers = [
         (CONTENT_TYPE, "application/x-ndjson"),
         (

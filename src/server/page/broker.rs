@@ -39,6 +39,7 @@ pub(super) async fn page(
     let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else {
         return Err(PageError::NotFound);
     };
+
     let check = RestartCheck {
         broker: id,
         interruption: Interruption::Forbidden,
@@ -49,6 +50,7 @@ pub(super) async fn page(
         partition: None,
         broker: Some(id),
     };
+
     let (check, brokers, capacity, events, last_hour) = tokio::join!(
         site.ask(RequestBody::RestartCheck(check)),
         site.ask(RequestBody::Brokers),
@@ -62,6 +64,7 @@ pub(super) async fn page(
         .as_ref()
         .map(|rack| format!(" and in rack {rack}"))
         .unwrap_or_default();
+
     let more = format!("For Kafka, it is {}{rack}.", broker.state);
     let mut disks = if let OperatorResponse::Capacity(view) = capacity {
         view.disks
@@ -94,6 +97,7 @@ pub(super) async fn page(
         service(id, status, &site.visitor),
         history("What this node has seen in the last 7 days.", &events),
     ];
+
     Ok(Page {
         title: headline.trim_end_matches('.').to_owned(),
         tab: Tab::Cluster,
@@ -109,6 +113,7 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
     if broker.is_unreachable() {
         return (Sign::Bad, format!("{id} does not answer."));
     }
+
     let incident = status
         .incidents
         .iter()
@@ -119,9 +124,11 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
             format!("{id} is back, and will lead its partitions again."),
         );
     }
+
     if incident.is_some() {
         return (Sign::Waiting, format!("{id} has an open incident."));
     }
+
     (
         Sign::Good,
         format!(
@@ -195,6 +202,7 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
     let Some(own) = view.brokers.iter().find(|broker| broker.id == id) else {
         return html! {};
     };
+
     let count = u64::try_from(view.brokers.len()).unwrap_or(1).max(1);
     let sum = |value: fn(&BrokerReplicasView) -> u64| view.brokers.iter().map(value).sum::<u64>();
     // Small numbers need a decimal.
@@ -205,6 +213,7 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
     let row = |name: &str, own: u32, query: PartitionQuery, mean: String| {
         html! { tr { td { (name) } td.num { b { (count_link(own, &query)) } } td.num { (mean) } } }
     };
+
     html! {
         section.part {
             (parts::heading("Load", "Beside the mean of all brokers."))
@@ -239,6 +248,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     if !parts::may(visitor, &begin) {
         return html! { section.part id="service" {} };
     }
+
     let brokers = [id].into();
     let (request, label) = match status.demotions.contains_key(&id) {
         true => (ChangeRequest::Promote { brokers }, "Plan the promotion"),
@@ -250,6 +260,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             "Plan the demotion",
         ),
     };
+
     let hours = html! {
         select name="/begin_maintenance/lasts_ms" aria-label="How long" {
             @for hours in MAINTENANCE_HOURS { option value=(hours * 3_600_000) { (hours) " h" } }

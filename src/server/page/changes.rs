@@ -32,6 +32,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     } else {
         Vec::new()
     };
+
     let plans = if let OperatorResponse::Plans(plans) = plans {
         plans
     } else {
@@ -41,6 +42,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         .iter()
         .filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }))
         .collect();
+
     let is_waiting =
         |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
     let is_active = |change: &&ChangeSummary| {
@@ -50,6 +52,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         )
     };
     let mut waiting = Vec::new();
+
     for id in changes
         .iter()
         .filter(is_waiting)
@@ -62,6 +65,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             waiting.push(view);
         }
     }
+
     let active: Vec<&ChangeSummary> = changes.iter().filter(is_active).collect();
     let ended: Vec<&ChangeSummary> = changes
         .iter()
@@ -74,6 +78,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         (1, _) => (Sign::Waiting, "One plan waits for approval.".to_owned()),
         (several, _) => (Sign::Waiting, format!("{several} plans wait for approval.")),
     };
+
     let visitor = &site.visitor;
     let more = if visitor.role < UserRole::Operator {
         "Requesting a change needs the role operator."
@@ -92,6 +97,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         } } },
         html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, site)) } },
     ];
+
     Page {
         title: headline.trim_end_matches('.').to_owned(),
         tab: Tab::Changes,
@@ -114,6 +120,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         render::requester(&view.summary),
         render::change_status(&view.summary)
     );
+
     let headline = render::request_text(&view.summary.request);
     let sign = match view.summary.status {
         ChangeStatus::AwaitingApproval { .. }
@@ -125,6 +132,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
     let actions = html! {
         (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Records" }
     };
+
     let plan = html! {
         section.part id="plan" { h2 { "Plan" } (facts(&view, &site.visitor)) }
         section.part id="effect" {
@@ -142,6 +150,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         ),
         plan,
     ];
+
     Ok(Page {
         title: id.to_string(),
         tab: Tab::Changes,
@@ -168,6 +177,7 @@ fn change(view: &ChangeView, site: &Site) -> Markup {
     let Some(id) = view.summary.id else {
         return html! {};
     };
+
     html! {
         article.change id=(id) {
             div.part {
@@ -199,6 +209,7 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
     let Some(id) = summary.id else {
         return html! {};
     };
+
     let percent = summary
         .copying
         .map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
@@ -244,6 +255,7 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     let Some(change) = summary.id else {
         return html! {};
     };
+
     let button = |command, label, is_main| {
         parts::button(visitor, &RequestBody::Change(command), label, is_main)
     };

@@ -78,6 +78,7 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
             text::minute_text(axis.time_of(known - 1))
         ),
     };
+
     html! { section.part id="last-hour" {
         (parts::heading("The last hour", &note))
         div.charts { @for trend in &view.trends { (chart(trend, &axis, &marks)) } }
@@ -110,6 +111,7 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
             broker
         })),
     );
+
     let mut marks = Vec::new();
     if let OperatorResponse::Incidents(view) = incidents {
         marks.extend(view.incidents.iter().map(|incident| {
@@ -126,6 +128,7 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
             }
         }));
     }
+
     if let OperatorResponse::Changes(changes) = changes {
         let started = changes.iter().filter(|change| {
             use ChangeStatus::{Done, Failed, Paused, Running};
@@ -148,6 +151,7 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
             })
         }));
     }
+
     if let OperatorResponse::Events(mut view) = events {
         use ClusterChange::{PartitionsAdded, ReplicasAdded, TopicSetting};
         view.events.retain(|event| {
@@ -156,6 +160,7 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
                 TopicSetting { .. } | PartitionsAdded { .. } | ReplicasAdded { .. }
             )
         });
+
         // A change can have many events, and the chart cannot tell those of one point apart.
         view.events.dedup_by_key(|event| event.wall_ms / STEP_MS);
         let rows = view.events.iter().zip(render::event_rows(&view));
@@ -166,6 +171,7 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
             is_own: has_subject,
         }));
     }
+
     marks
 }
 
@@ -203,6 +209,7 @@ pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
     let Some(trend) = view.trends.iter().find(|trend| trend.of == name) else {
         return html! {};
     };
+
     let width = TimeAxis::of(view).width;
     let joined = width.div_ceil(SMALL_LINE_POINTS_MAX);
     let points: Vec<Option<u32>> = trend
@@ -246,6 +253,7 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
         let (Some((newest, _)), Some((oldest, _))) = (run.first(), run.last()) else {
             continue;
         };
+
         // Each point stands at the end of its 30 s. A flat piece after the newest one would look
         // like a turn for the better.
         let corners: Vec<String> = run
@@ -256,6 +264,7 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
         area += &format!("{outline}V{HEIGHT}H{}z", newest + 1);
         line += &outline;
     }
+
     (line, area)
 }
 

@@ -78,6 +78,7 @@ pub(super) async fn say(
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
+
     let mut talk = Talk::open(&body, &server.seal).unwrap_or_default();
     let said: String = forms::field(&body, "say")
         .unwrap_or_default()
@@ -88,6 +89,7 @@ pub(super) async fn say(
         OperatorResponse::Status(status) => status,
         other => return PageError::Unanswered(Box::new(other)).into_response(),
     };
+
     // Browsers show a page while it arrives. So the answer follows the part before it word by word,
     // also without JavaScript.
     let (sender, parts) = mpsc::unbounded();
@@ -104,6 +106,7 @@ pub(super) async fn say(
             let (before, after) = html.split_once(ANSWER_PLACE).unwrap_or_default();
             (before.to_owned(), after.to_owned())
         };
+
         let mut out = GrowingAnswer {
             page: sender,
             text: String::new(),
@@ -115,6 +118,7 @@ pub(super) async fn say(
             style: Style::plain(ANSWER_COLUMNS),
             terminal_lines: None,
         };
+
         if let Err(error) = talk
             .conversation
             .answer(&mut &site, &said, style, &mut out)
@@ -122,6 +126,7 @@ pub(super) async fn say(
         {
             out.text.push_str(&format!("{error:#}"));
         }
+
         out.send_text();
         talk.remember(Turn {
             said: said.clone(),
@@ -129,6 +134,7 @@ pub(super) async fn say(
         });
         out.send(halves(&talk).1);
     };
+
     // If the reader leaves, the answer stops.
     let answer = stream::once(answer).filter_map(|()| async { None });
     Html(Body::from_stream(
@@ -240,6 +246,7 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
         [] if talk.turns.is_empty() => EXAMPLES.to_vec(),
         choices => choices.iter().map(String::as_str).collect(),
     };
+
     html! {
         // The first button of a form is the one that the Enter key presses.
         form id="composer" method="post" action="/chat" {

@@ -49,6 +49,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     } else {
         None
     };
+
     let data = ClusterData {
         status,
         partitions,
@@ -70,6 +71,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             section.part { h2 { "Nodes" } (nodes(status)) }
         } },
     ];
+
     if status.is_single_node() {
         // People must know it before they trust the rest of the page.
         parts.insert(
@@ -78,6 +80,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         );
         parts.push(single_node::next_steps(site));
     }
+
     Page {
         title: overview.headline.trim_end_matches('.').to_owned(),
         tab: Tab::Cluster,
@@ -116,6 +119,7 @@ fn verdict(overview: &Overview, status: &StatusView) -> Markup {
         @let problem = Some(if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline });
         a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) { "Show the partitions" }
     } };
+
     parts::verdict_with(
         sign,
         &overview.headline,
@@ -150,6 +154,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             "It watches all brokers.",
         ),
     };
+
     let of_incidents = overview
         .incidents
         .iter()
@@ -159,6 +164,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
         .chain(overview.to_do.iter().cloned())
         .collect();
     to_do.dedup();
+
     html! {
         dl.answers id="answers" {
             div { dt { "What happened" } " "
@@ -191,6 +197,7 @@ fn racks(data: &ClusterData) -> Markup {
     for broker in &data.status.brokers {
         racks.entry(broker.rack.as_ref()).or_default().push(broker);
     }
+
     let class = if data.status.brokers.len() > FULL_CARDS_MAX {
         "racks many"
     } else {
@@ -221,11 +228,13 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
     if brokers.iter().all(|broker| broker.is_unreachable()) {
         return html! { (parts::sign(Sign::Bad)) " No broker answers" };
     }
+
     // If all brokers are in one rack, nothing is left without it.
     let is_the_only_one = brokers.len() == data.status.brokers.len();
     let Some((rack, risks)) = rack.zip(data.risks.as_ref()).filter(|_| !is_the_only_one) else {
         return html! {};
     };
+
     let is_here = |target: &FailureTarget| match target {
         FailureTarget::Rack(other) => other == rack,
         FailureTarget::Broker(id) => brokers.iter().any(|broker| broker.id == *id),
@@ -237,6 +246,7 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
     let topics: BTreeSet<&String> = here
         .flat_map(|forecast| forecast.offline.keys().chain(forecast.under_min_isr.keys()))
         .collect();
+
     match topics.len() {
         0 if risks.more_failures == 0 => html! { "Safe to lose" },
         0 => html! {},
@@ -263,6 +273,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     } else {
         broker.state.to_string()
     };
+
     let led = (u64::from(broker.partitions_led) * 100)
         .checked_div(broker.replicas.into())
         .unwrap_or(0);
@@ -351,6 +362,7 @@ fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
             .iter()
             .map(|node| format!("{}: {}", node.id, view(seen(node)).1)),
     );
+
     html! {
         span.views role="img" aria-label=(label) title=(label) {
             @for node in nodes { (dot(seen(node))) }

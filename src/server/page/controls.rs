@@ -40,6 +40,7 @@ pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
             },
         });
     }
+
     html! { @for piece in pieces { (piece) } }
 }
 
@@ -117,6 +118,7 @@ fn control(request: RequestBody) -> Option<Control> {
         ) => return link(&format!("/changes/{change}"), &format!("open {change}")),
         _ => return None,
     };
+
     Some(Control::Button { request, label })
 }
 
@@ -142,6 +144,7 @@ mod tests {
             );
             html.into_string().replace("&quot;", "'")
         };
+
         let topic = "__consumer_offsets".parse().unwrap();
         let add = actions::change(&ChangeRequest::Replicas {
             topic,
@@ -154,6 +157,7 @@ mod tests {
             actions::resume(),
             actions::status()
         );
+
         let lines = [
             shown(UserRole::Operator, &advice),
             shown(UserRole::Reader, &advice),
@@ -173,6 +177,7 @@ mod tests {
                 &text!("No group x: tanist resume. See `tanist status`."),
             ),
         ];
+
         expect![[r#"
             Add: <button class="button inline" form="do" name="request" value="{'change':{'preview':{'request':{'replicas':{'topic':'__consumer_offsets','count':3,'internal':true}}}}}">Set the replicas of topic __consumer_offsets to 3</button> <button class="button inline" form="do" name="request" value="'resume'">Resume Tanist</button> See <a href="/">the page Cluster</a>.
             Add: <code>tanist change replicas __consumer_offsets 3 --internal</code>; <code>tanist resume</code>. See <a href="/">the page Cluster</a>.

@@ -61,6 +61,7 @@ pub(super) async fn send(
     if !is_own(&headers) {
         return foreign();
     }
+
     let attempt = Attempt {
         request: None,
         seen_plan: field(&body, "seen_plan"),
@@ -88,6 +89,7 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
         attempt.seen_plan = None;
         answer = site.ask(approve).await;
     }
+
     match answer {
         OperatorResponse::Done { .. } | OperatorResponse::Maintenance(_) => {
             Redirect::to(&attempt.back).into_response()
@@ -159,6 +161,7 @@ fn read_request(body: &str) -> Result<RequestBody, String> {
             _ => text.trim().into(),
         };
     }
+
     serde_json::from_value(request)
         .map_err(|error| format!("The form contains an invalid value: {error}."))
 }
@@ -201,6 +204,7 @@ mod tests {
                 reason: "new disks".parse().unwrap()
             })
         );
+
         let incidents = "request={\"incidents\":{\"since_ms\":1,\"limit\":2}}";
         let read = read_request(&format!("{incidents}&/incidents/limit=7"));
         assert_eq!(
@@ -210,6 +214,7 @@ mod tests {
                 limit: 7
             })
         );
+
         for (body, why) in [
             (
                 format!("{incidents}&/incidents/limit=many"),

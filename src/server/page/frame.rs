@@ -58,6 +58,7 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
             }
         }
     };
+
     document(&title(&page.title, status, site), &content)
 }
 
@@ -93,6 +94,7 @@ pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
             p { a href="/" { "Open the cluster page" } }
         }
     };
+
     (
         status,
         Html(document(&html! { title { "Tanist" } }, &content).into_string()),
@@ -129,6 +131,7 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
         .changes
         .iter()
         .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+
     let plans = status
         .plans
         .iter()
@@ -196,6 +199,7 @@ fn pause(status: &StatusView, visitor: &Visitor) -> Markup {
     if visitor.role < UserRole::Operator {
         return html! {};
     }
+
     if let Some(PauseView::ByPerson { .. }) = status.paused {
         return parts::form(
             &RequestBody::Resume,
@@ -203,6 +207,7 @@ fn pause(status: &StatusView, visitor: &Visitor) -> Markup {
             &html! { button.button.main { "Resume" } },
         );
     }
+
     html! {
         button.button popovertarget="pause" { "Pause" }
         form.menu id="pause" popover method="post" action="/do" {

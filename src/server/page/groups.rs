@@ -59,6 +59,7 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
             )
         }
     };
+
     let parts = vec![
         parts::verdict(sign, &headline, &more),
         last_hour,
@@ -142,6 +143,7 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
     } else {
         None
     };
+
     let rows = view.groups.iter().map(|group| {
         let link = html! { a href=(address(&group.name)) { (render::escape(&group.name)) } };
         let topics =
@@ -156,6 +158,7 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
             group.progress,
         )
     });
+
     html! {
         @for group in text::explained(view) {
             p { b { (text::verdict(group, now)) } " " (explanation(group, now, visitor)) }

@@ -48,12 +48,14 @@ pub(super) async fn page(
         .iter()
         .min_by_key(|open| (!hurts(open), open.open_for))
         .map(|open| open.id);
+
     let Some(id) = id
         .or(open)
         .or_else(|| list.incidents.first().map(|newest| newest.id))
     else {
         return Ok(without_incidents(status, list.session_timeout));
     };
+
     let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
     let mut parts = vec![
         verdict(&story, status, &site.visitor),
@@ -103,6 +105,7 @@ async fn story(
         OperatorResponse::Records(entries) => entries,
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
+
     // The last ones contain the last failure, and say whether the incident has ended.
     let newest = RequestBody::AuditList {
         limit: RECORDS_MAX,
@@ -114,6 +117,7 @@ async fn story(
         entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
         entries.sort_by_key(|entry| entry.index);
     }
+
     let missing =
         || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
     incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
@@ -143,6 +147,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         (None, true) => Sign::Waiting,
         (None, false) => Sign::Warning,
     };
+
     let now = render::overview(status, None, &[])
         .incidents
         .into_iter()
@@ -157,6 +162,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
             (None, None) => {},
         }
     };
+
     let answers = status
         .brokers
         .iter()
@@ -169,6 +175,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
             (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
         }
     };
+
     parts::verdict_with(sign, &story.headline, &more, &actions)
 }
 
@@ -181,6 +188,7 @@ fn race(story: &IncidentStory) -> Markup {
     let Some(alone) = story.report.kafka_alone else {
         return html! { div id="race" hidden {} };
     };
+
     let scale = Scale::of(&[Some(alone), with.map(Outage::About)]);
     html! {
         figure.race id="race" aria-label="From the failure until other brokers lead" {
@@ -205,6 +213,7 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
     let width = alone
         .time()
         .map_or_else(|| "100%".to_owned(), |time| scale.percent(time));
+
     html! {
         div.row.total {
             b.at { (alone.time().map_or_else(|| "never".to_owned(), render::duration)) }
@@ -240,6 +249,7 @@ fn with_tanist(
         *waited += stage.after.saturating_sub(last);
         last = stage.after;
     }
+
     let legend = |class: &str, name: &str, time: Duration| {
         html! { @if !time.is_zero() { span {
             svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} }
@@ -270,6 +280,7 @@ fn stages(stages: &[Stage], totals: &Scale) -> Markup {
     let begins = stages.iter().scan(Duration::ZERO, |before, stage| {
         Some(std::mem::replace(before, stage.after))
     });
+
     // The wedge shows which part of the upper scale is enlarged.
     let wedge = format!(
         "M0 0H{}L100 10H0z",
@@ -315,6 +326,7 @@ impl Scale {
             .max()
             .unwrap_or_default()
             .max(Duration::from_millis(5));
+
         let steps = (0..)
             .map(|power| 10_u64.saturating_pow(power))
             .flat_map(|unit| [unit, 2 * unit, 5 * unit]);
@@ -491,6 +503,7 @@ fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
             }
         });
     }
+
     Page {
         title: "No incident yet".to_owned(),
         tab: Tab::Incidents,

@@ -105,6 +105,7 @@ pub(super) fn address(
         ("reassigning", filter.reassigning.then(|| "yes".to_owned())),
         ("rows", rows),
     ];
+
     let given = parameters
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)));
@@ -130,6 +131,7 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
         Some(text) => Some(PROBLEMS.iter().find(|(_, name, _)| *name == text)?.0),
         None => None,
     };
+
     // People type "orders 7" or "order*", and names of topics contain neither spaces nor stars.
     let search = parameter(uri, "search").and_then(|text| {
         let words =
@@ -141,6 +143,7 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
             .parse()
             .ok()
     });
+
     let filter = PartitionFilter {
         search,
         broker: read(uri, "broker")?,
@@ -152,6 +155,7 @@ pub(super) fn query_at(uri: &Uri) -> Option<PartitionQuery> {
     let page = PartitionPage::Worst {
         limit: read(uri, "rows")?.unwrap_or(ROWS),
     };
+
     Some(PartitionQuery {
         topic: read(uri, "topic")?,
         problem,
@@ -195,6 +199,7 @@ pub(super) async fn page(
             _ => topic_links("Topics:", view.found_topics.keys()),
         };
     }
+
     let sign = match view.partitions.first() {
         None if query.filter.search.is_some() => Sign::Unknown,
         Some(worst) if has_stopped(worst) => Sign::Bad,
@@ -208,6 +213,7 @@ pub(super) async fn page(
         parts::verdict(sign, &headline, &found),
         list(query, &view, status),
     ];
+
     Ok(Page {
         title: headline.trim_end_matches('.').to_owned(),
         tab: Tab::Topics,
@@ -276,6 +282,7 @@ fn headline(
             PartitionProblem::Lagging => format!("{has} a replica that lags"),
         }),
     ];
+
     let conditions = join_and(conditions.into_iter().flatten());
     let partitions = count_text(count, "partition");
     if conditions.is_empty() {
@@ -284,6 +291,7 @@ fn headline(
             topic.as_ref().map_or("The cluster", TopicName::text)
         );
     }
+
     let of_topic = topic
         .as_ref()
         .map(|topic| format!(" of {topic}"))
@@ -367,6 +375,7 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
             @if is_silent { " " span.bad { "no answer" } } @else if !replica.in_sync { " " span.bad { "out of sync" } }
         } " " }
     };
+
     html! {
         table.table {
             thead { tr {

@@ -146,6 +146,7 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
     let Ok(digest) = plan.short().parse::<DigestPrefix>() else {
         return html! {};
     };
+
     let reject = RequestBody::Reject {
         digest: digest.clone(),
         reason: Reason::to_fill_in(),
@@ -153,6 +154,7 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
     if visitor.role < reject.rule().role {
         return html! { "To approve it, " a href="/sign-in" { "sign in" } " or type " code { "tanist approve " (plan.short()) } };
     }
+
     html! {
         (button(visitor, &RequestBody::Approve { digest }, "Approve", true))
         (with_reason(visitor, &reject, "/reject/reason", "Reject"))
@@ -210,6 +212,7 @@ fn page_about(word: &str) -> Option<String> {
         ("chg-", _) => "changes",
         _ => return None,
     };
+
     let has_number = word
         .trim_start_matches(|letter: char| !letter.is_ascii_digit())
         .parse::<u32>()

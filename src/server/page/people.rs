@@ -30,6 +30,7 @@ pub(super) async fn part(site: &Site) -> Markup {
     else {
         return html! {};
     };
+
     let may_change = site.visitor.role == UserRole::Admin;
     html! {
         section.part id="people" {
@@ -99,6 +100,7 @@ pub(super) async fn send(
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
+
     let field = |name| forms::field(&body, name).unwrap_or_default();
     let site = server.site.seen_by(visitor);
     let attempt = forms::Attempt {
@@ -110,6 +112,7 @@ pub(super) async fn send(
         Ok(PersonName(person)) => person,
         Err(why) => return answer::show_mistake(&site, &format!("Name: {why}."), &attempt).await,
     };
+
     if field("do") == ADD
         && let OperatorResponse::People(known) = site.ask(RequestBody::People).await
         && known.people.contains_key(&person)
@@ -118,6 +121,7 @@ pub(super) async fn send(
             format!("Tanist did nothing.\n{person} is in the list already. Change the role there.");
         return frame::problem(StatusCode::CONFLICT, &why);
     }
+
     let token = if field("do") == TOKEN {
         create_token()
     } else {
@@ -134,6 +138,7 @@ pub(super) async fn send(
             );
         }
     };
+
     match (site.ask(request).await, token) {
         (OperatorResponse::Change(view), token) if view.summary.status == ChangeStatus::Done => {
             match token {
@@ -152,6 +157,7 @@ async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
             &format!("The new token of {person}:\n{token}"),
         );
     };
+
     let more = html! {
         p { code { (token) } }
         p { "Tanist does not show it again. " (person) " signs in with it on every node, and programs send it as "
@@ -166,6 +172,7 @@ async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
         ),
         html! { section.part id="token" { (more) } },
     ];
+
     let page = Page {
         title: "New token".to_owned(),
         tab: Tab::Settings,

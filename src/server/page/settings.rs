@@ -52,6 +52,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             "All other plans wait for a person.",
         ),
     };
+
     let parts = vec![
         parts::verdict(Sign::Good, headline, more),
         mode(status, &site.visitor),
@@ -63,6 +64,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         history(status, site).await,
         files(site),
     ];
+
     Page {
         title: "Settings".to_owned(),
         tab: Tab::Settings,
@@ -122,6 +124,7 @@ fn house_rules(status: &StatusView, site: &Site) -> Markup {
         .unwrap_or_default();
     let request = change(HOUSE_RULES, "[]");
     let has_model = site.options.settings.contains_key("llm.url");
+
     html! {
         section.part id="rules" {
             (parts::heading("House rules",
@@ -230,6 +233,7 @@ async fn history(status: &StatusView, site: &Site) -> Markup {
     else {
         return html! {};
     };
+
     let is_own =
         |change: &&ChangeSummary| matches!(change.request, ChangeRequest::TanistSetting { .. });
     let own: Vec<&ChangeSummary> = changes.iter().filter(is_own).take(HISTORY_MAX).collect();

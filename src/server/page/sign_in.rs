@@ -36,6 +36,7 @@ pub(super) async fn page(
     if !access.accepts_tokens_from(&client) {
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
+
     // Only this token may stand in an address. Browsers keep addresses, and other tokens stay valid
     // for a long time.
     if let Some(visitor) =
@@ -43,6 +44,7 @@ pub(super) async fn page(
     {
         return begin_session(&access, &visitor.person, &client, &next_page(&uri));
     }
+
     let start = format!("/sign-in/start?{}", encode(&[("next", &next_page(&uri))]));
     let visitor = access.visitor(&client, &headers).ok();
     let known = html! {
@@ -54,6 +56,7 @@ pub(super) async fn page(
         }
         @if access.provider.is_some() { p { a.button.main href=(start) { "Sign in with your company's account" } } }
     };
+
     Html(form(&access, &known, None).into_string()).into_response()
 }
 
@@ -77,6 +80,7 @@ pub(super) async fn start(
     else {
         return PageError::NotFound.into_response();
     };
+
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
         Ok(begun) => begun,
         Err(why) => return provider_problem(&why),
@@ -87,6 +91,7 @@ pub(super) async fn start(
         ("verifier", &secrets.verifier),
         ("next", &next_page(&uri)),
     ]);
+
     let cookie = cookie_text(SECRETS_COOKIE, &kept, SECRETS_KEPT_FOR, &client);
     ([(SET_COOKIE, cookie)], Redirect::to(&page)).into_response()
 }
@@ -108,6 +113,7 @@ pub(super) async fn finish(
     let Some(provider) = &access.provider else {
         return PageError::NotFound.into_response();
     };
+
     let code = match (parameter(&uri, "code"), parameter(&uri, "error")) {
         (Some(code), _)
             if !secrets.state.is_empty()
@@ -122,6 +128,7 @@ pub(super) async fn finish(
             return frame::problem(StatusCode::BAD_REQUEST, why);
         }
     };
+
     let person = match provider
         .finish(callback(&client, &headers), code, secrets)
         .await
@@ -141,6 +148,7 @@ pub(super) async fn finish(
         );
         return frame::problem(StatusCode::FORBIDDEN, &why);
     }
+
     tracing::info!(%person, "signed in at the identity provider");
     let next = Some(kept("next"))
         .filter(|next| is_own_page(next))
@@ -191,6 +199,7 @@ pub(super) async fn sign_in(
     if !access.accepts_tokens_from(&client) {
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
+
     let Some(visitor) = forms::field(&body, "token").and_then(|token| access.owner(&token)) else {
         tokio::time::sleep(WRONG_TOKEN_DELAY).await;
         return (
@@ -199,6 +208,7 @@ pub(super) async fn sign_in(
         )
             .into_response();
     };
+
     begin_session(&access, &visitor.person, &client, &next_page(&uri))
 }
 
@@ -280,6 +290,7 @@ fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
             }
         }
     };
+
     frame::document(&html! { title { "Sign in | Tanist" } }, &content)
 }
 

@@ -40,6 +40,7 @@ pub(super) fn next_steps(site: &Site) -> Markup {
         .settings
         .get("kafka.brokers_security.protocol")
         .is_some_and(|it| it != "\"PLAINTEXT\"");
+
     html! {
         section.part id="next-steps" {
             (parts::heading("Next steps", "Each step is useful by itself. docs/install.md has the details."))

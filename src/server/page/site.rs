@@ -166,6 +166,7 @@ impl Site {
             Screen::WhatIf(question) => what_if::page(self, &status, question).await?,
             Screen::Settings => settings::page(self, &status).await,
         };
+
         Ok(self.frame(page, status))
     }
 
@@ -247,6 +248,7 @@ impl IntoResponse for PageError {
                 (status, format!("{first}\n{}", more.plain()))
             }
         };
+
         frame::problem(status, &why)
     }
 }

@@ -41,6 +41,7 @@ fn topology(topics: i32) -> Topology {
         };
         topology.brokers.insert(BrokerId(id), registration);
     }
+
     for number in 0..topics {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&number.to_be_bytes());
@@ -53,6 +54,7 @@ fn topology(topics: i32) -> Topology {
                 min_isr: Some(2),
             },
         );
+
         for partition in 0..PARTITIONS_PER_TOPIC {
             let first = number * PARTITIONS_PER_TOPIC + partition;
             let replicas = [first, first + 1, first + 2]
@@ -63,6 +65,7 @@ fn topology(topics: i32) -> Topology {
                 topic,
                 number: partition,
             };
+
             let leader = replicas.first().copied();
             let leader_epoch = LeaderEpoch(1);
             let elr = BTreeSet::new();
@@ -74,9 +77,11 @@ fn topology(topics: i32) -> Topology {
                 elr,
                 reassigning: false,
             };
+
             topology.partitions.insert(partition_id, partition);
         }
     }
+
     topology
 }
 
@@ -94,6 +99,7 @@ fn site(topology: Topology) -> Site {
             fact: Fact::Topology(reading),
         })
     });
+
     monitor.with(|monitor| monitor.sample_brokers(NOW, 0, Duration::from_secs(10)));
     let brokers = (1..=BROKERS).map(|id| BrokerView {
         rack: rack(id),
@@ -103,6 +109,7 @@ fn site(topology: Topology) -> Site {
         observations: BTreeMap::new(),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });
+
     let status = StatusView {
         brokers: brokers.collect(),
         ..StatusView::empty()
@@ -120,6 +127,7 @@ fn site(topology: Topology) -> Site {
             Box::pin(async move { answer })
         },
     );
+
     Site::new(
         answer,
         Visitor {
@@ -163,6 +171,7 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
     let Ok(page) = site.show(&Screen::Cluster).await else {
         panic!("the page has no answer")
     };
+
     let page = page.html(None);
 
     let shown = |rack: &str| {
@@ -174,6 +183,7 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
         "{}",
         shown("r1")
     );
+
     assert!(shown("r2").contains("Safe to lose"), "{}", shown("r2"));
     assert!(page.contains("fails now, 1 partition of topic-0 has no leader."));
 }
@@ -203,6 +213,7 @@ fn troubled_site() -> Site {
     for (_, partition) in topology.partitions.iter_mut().skip(50).take(7) {
         partition.isr = partition.leader.into_iter().collect();
     }
+
     *topology.topics.first_entry().unwrap().get_mut() = Topic {
         name: "__consumer_offsets".to_owned(),
         internal: true,
@@ -212,6 +223,7 @@ fn troubled_site() -> Site {
         partition.replicas.truncate(1);
         partition.isr = partition.replicas.iter().copied().collect();
     }
+
     site(topology)
 }
 
@@ -234,6 +246,7 @@ async fn each_number_leads_to_as_many_partitions() {
         assert!(!counted.is_empty(), "{address}");
         links.extend(counted);
     }
+
     for (address, count) in links.iter().map(|link| link.split_once("\">").unwrap()) {
         let page = page_at(&site, address).await;
         assert!(
@@ -247,6 +260,7 @@ async fn each_number_leads_to_as_many_partitions() {
             "{address}"
         );
     }
+
     assert!(
         page_at(&site, "/")
             .await
@@ -326,6 +340,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
+
     let status = ChangeStatus::AwaitingApproval {
         expires_at: LogTime(0),
         doubt: None,
@@ -335,6 +350,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         status,
         ..ChangeSummary::sample(request.clone())
     };
+
     let recorded = Arc::new(plan(Risk::Costly));
     let view = ChangeView {
         summary,
@@ -344,6 +360,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         effect: None,
         review: None,
     };
+
     let seen_with = |risk| {
         fingerprint(&ChangeView {
             plan: Arc::new(plan(risk)),
@@ -366,6 +383,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
                 ))))
             },
         );
+
         let visitor = Visitor {
             person: Person("olga".to_owned()),
             role: UserRole::Approver,
@@ -375,6 +393,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
             seen_plan: Some(seen_with(seen)),
             back: "/".to_owned(),
         };
+
         let propose = RequestBody::Change(ChangeCommand::propose(request.clone()));
         carry_out(
             &Site::new(answer, visitor, SiteOptions::default()),

@@ -34,12 +34,14 @@ pub(super) async fn page(
         partition: None,
         broker: None,
     };
+
     let (view, changes, capacity, last_hour) = tokio::join!(
         partitions::ask(site, &query),
         site.ask(RequestBody::Events(filter)),
         site.ask(RequestBody::Capacity(Traffic::PRESENT)),
         chart::last_hour(site, TrendQuery::Topic(name.clone())),
     );
+
     // The largest topics are listed.
     let topics = if let OperatorResponse::Capacity(view) = capacity {
         view.topics
@@ -51,6 +53,7 @@ pub(super) async fn page(
     let (sign, headline, more) = verdict(name, &view, status);
     let show =
         html! { @if sign == Sign::Bad { a.button href="#partitions" { "Show the partitions" } } };
+
     let parts = vec![
         parts::verdict_with(sign, &headline, &html! { (more) }, &show),
         last_hour,
@@ -63,6 +66,7 @@ pub(super) async fn page(
             &changes,
         ),
     ];
+
     Ok(Page {
         title: headline.trim_end_matches('.').to_owned(),
         tab: Tab::Cluster,
@@ -107,6 +111,7 @@ fn verdict(
         );
         return (Sign::Bad, headline, "The page Cluster names the cause.");
     }
+
     let headline = match counts.partitions {
         1 => format!("{name} accepts writes on its only partition."),
         all => format!("{name} accepts writes on all {all} partitions."),
@@ -155,6 +160,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
         .min()
         .unwrap_or(1);
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
+
     // The plan warns that consumer groups and transactions depend on such a topic.
     let internal = name.looks_internal();
     let plan = |request| RequestBody::Change(ChangeCommand::preview(request));
@@ -168,6 +174,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
         topic: name.clone(),
         count: total,
     });
+
     let retention = plan(ChangeRequest::Setting {
         topic: name.clone(),
         name: "retention.ms".to_owned(),
@@ -177,6 +184,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
     if !parts::may(visitor, &factor) {
         return html! { section.part id="change" {} };
     }
+
     let row = |title: &str, note: &str, request: &RequestBody, field: &Markup| {
         html! {
             article.change.brief {

@@ -30,6 +30,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
     } else {
         parts::first_sentence(&render::capacity_headline(&view))
     };
+
     let sign = match view.disks.first().map(|first| first.forecast) {
         Some(None) => Sign::Waiting,
         Some(Some(forecast)) if forecast.full_after.is_some() => Sign::Warning,
@@ -40,6 +41,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
         html! { section.part id="topics" { (topics(&view)) } },
         disks(&view.disks),
     ];
+
     Ok(Page {
         title: headline.trim_end_matches('.').to_owned(),
         tab: Tab::Topics,

@@ -37,6 +37,7 @@ pub(super) fn question_at(uri: &Uri) -> Option<WhatIf> {
             BrokerFailure::from_str(&how, true)
         })
         .ok()?;
+
     Some(WhatIf {
         failed,
         fault,
@@ -81,6 +82,7 @@ pub(super) async fn page(
         }
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
+
     parts.insert(0, form(question, status));
     Ok(Page {
         title,
@@ -100,6 +102,7 @@ fn form(question: &WhatIf, status: &StatusView) -> Markup {
         .brokers
         .iter()
         .map(|broker| FailureTarget::Broker(broker.id));
+
     let singles = racks
         .collect::<BTreeSet<_>>()
         .into_iter()
@@ -109,6 +112,7 @@ fn form(question: &WhatIf, status: &StatusView) -> Markup {
     if !question.failed.is_empty() && !choices.contains(&question.failed) {
         choices.insert(0, question.failed.clone());
     }
+
     html! {
         form.question id="question" action="/whatif" {
             label for="what" { "What if" }
@@ -144,6 +148,7 @@ fn forecast(view: &WhatIfView, visitor: &Visitor) -> Vec<Markup> {
     if view.decisions.is_empty() {
         return vec![verdict];
     }
+
     let stopped = text::stopped_rows(view.expected());
     let all = address(&WhatIf {
         fault: view.fault,
@@ -232,6 +237,7 @@ fn levels(view: &WhatIfView) -> Markup {
     for broker in &view.brokers {
         racks.entry(broker.rack.as_ref()).or_default().push(broker);
     }
+
     let most = view
         .brokers
         .iter()
@@ -283,6 +289,7 @@ fn level(broker: &BrokerForecast, most: u32) -> Markup {
     };
     let now = broker.now.partitions;
     let then = broker.with_tanist.partitions;
+
     html! { li {
         b { (broker_link(broker.broker)) }
         svg.bar.thick aria-hidden="true" {

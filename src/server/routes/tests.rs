@@ -40,6 +40,7 @@ fn node(token: &str) -> Router {
             Box::pin(async move { answer })
         },
     );
+
     let access = Access {
         people,
         local: local.clone(),
@@ -70,6 +71,7 @@ async fn send(
         .extension(ConnectInfo(client))
         .body(Body::from(body.to_owned()))
         .unwrap();
+
     let response = node.clone().oneshot(request).await.unwrap();
     let status = response.status();
     assert_eq!(response.headers().get(X_FRAME_OPTIONS).unwrap(), "DENY");
@@ -80,6 +82,7 @@ async fn send(
             .map(|value| value.to_str().unwrap().to_owned())
             .unwrap_or_default()
     };
+
     let location = header(LOCATION);
     let cookie = header(SET_COOKIE);
     let text = to_bytes(response.into_body(), 1_000_000).await.unwrap();
@@ -117,6 +120,7 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
         status == StatusCode::OK && !page.contains("unknown cluster"),
         "{page}"
     );
+
     let (status, ..) = send(&node, ELSEWHERE, post("/sign-in"), "token=tanist_wrong").await;
     assert_eq!(status, StatusCode::UNAUTHORIZED);
     let (status, next, cookie, _) =
@@ -131,12 +135,14 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
             .all(|flag| cookie.contains(flag)),
         "{cookie}"
     );
+
     let cookie = cookie.split(';').next().unwrap();
     let (status, _, _, page) = send(&node, ELSEWHERE, get("/").header(COOKIE, cookie), "").await;
     assert!(status == StatusCode::OK && page.contains("Pause"), "{page}");
     let (status, location, ..) =
         send(&node, ELSEWHERE, post("/do").header(COOKIE, cookie), PAUSE).await;
     assert_eq!((status, location.as_str()), (StatusCode::SEE_OTHER, "/"));
+
     // Another program may have copied the cookie.
     assert!(!cookie.contains(&token));
     send(
@@ -146,6 +152,7 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
         "",
     )
     .await;
+
     assert_eq!(
         send(&node, ELSEWHERE, get("/").header(COOKIE, cookie), "")
             .await
@@ -189,6 +196,7 @@ async fn forged_requests_are_refused() {
         send(&node, HERE, foreign, PAUSE).await.0,
         StatusCode::FORBIDDEN
     );
+
     // A web site whose name points to this machine.
     let (status, location, ..) = send(
         &node,
@@ -201,6 +209,7 @@ async fn forged_requests_are_refused() {
         (status, location.as_str()),
         (StatusCode::SEE_OTHER, "/sign-in?next=%2F")
     );
+
     // A proxy on this machine passes requests on from everywhere.
     let (status, ..) = send(
         &node,
@@ -210,6 +219,7 @@ async fn forged_requests_are_refused() {
     )
     .await;
     assert_eq!(status, StatusCode::SEE_OTHER);
+
     // Browsers send this type to other sites without asking.
     let simple = post("/api/v1/pause").header(CONTENT_TYPE, "text/plain");
     assert_eq!(
@@ -229,6 +239,7 @@ async fn programs_get_errors_that_they_understand() {
         send(&node, ELSEWHERE, wrong, "").await.0,
         StatusCode::UNAUTHORIZED
     );
+
     let json = || post("/api/v1/pause").header(CONTENT_TYPE, "application/json");
     let (status, _, _, text) = send(&node, HERE, json(), "{\"reason\":\"x\"}").await;
     assert!(
@@ -239,6 +250,7 @@ async fn programs_get_errors_that_they_understand() {
         send(&node, HERE, json(), "{\"reason\":7}").await.0,
         StatusCode::BAD_REQUEST
     );
+
     assert_eq!(
         send(&node, HERE, json(), &"x".repeat(5_000)).await.0,
         StatusCode::PAYLOAD_TOO_LARGE
@@ -263,6 +275,7 @@ async fn plain_text_from_other_machines_is_refused() {
             .extension(ConnectInfo(client))
             .body(Body::empty())
             .unwrap();
+
         assert_eq!(
             node.clone().oneshot(request).await.unwrap().status(),
             StatusCode::FORBIDDEN,
@@ -282,6 +295,7 @@ async fn endless_answers_end_when_the_token_is_revoked() {
     let endless =
         || async { Body::from_stream(futures::stream::pending::<std::io::Result<String>>()) };
     let records = Router::new().route("/api/v1/records", axum::routing::get(endless));
+
     let node = secure(
         records,
         Access {
@@ -292,6 +306,7 @@ async fn endless_answers_end_when_the_token_is_revoked() {
             start_token: None,
         },
     );
+
     let client = Client {
         address: HERE.parse().unwrap(),
         is_encrypted: true,
@@ -302,6 +317,7 @@ async fn endless_answers_end_when_the_token_is_revoked() {
         .extension(ConnectInfo(client))
         .body(Body::empty())
         .unwrap();
+
     let response = node.oneshot(request).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     let ended = tokio::spawn(to_bytes(response.into_body(), 1000));

@@ -35,6 +35,7 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
                 (ChainHead::GENESIS, expected.index.0),
                 "{damage}"
             );
+
             store
                 .append(after(ChainHead::GENESIS, expected.index.0))
                 .await
@@ -48,12 +49,14 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
             )
         }
     }
+
     if opened.condition == StoreCondition::Created {
         store
             .append(after(ChainHead::GENESIS, expected.index.0))
             .await
             .expect("restored");
     }
+
     assert_eq!(
         store.verify().await,
         Ok(ChainCheck::Intact(expected)),
@@ -63,6 +66,7 @@ async fn open_and_restore(dir: &Path, expected: ChainHead, damage: &str) -> Open
         .into_iter()
         .map(|record| record.link)
         .collect();
+
     assert_eq!(all(&store).await, records, "{damage}");
     store.close().await.expect("closed");
     opened
@@ -97,11 +101,13 @@ fn flipped_bit_is_harmless_or_store_is_quarantined() {
                 "flip {flip_number}: bit {bit} of byte {at} of {:?}",
                 target.file_name()
             );
+
             let opened = open_and_restore(dir.path(), expected, &damage).await;
             if opened.condition != StoreCondition::Intact {
                 quarantined += 1;
             }
         }
+
         println!("{FLIPS} flipped bits, {quarantined} stores quarantined, no effect on the others");
         assert!(
             quarantined > 0,
@@ -141,6 +147,7 @@ fn truncated_file_is_harmless_or_store_is_quarantined() {
                 &format!("last {missing} bytes missing"),
             )
             .await;
+
             assert!(
                 missing < 65_536 || matches!(opened.condition, StoreCondition::Quarantined { .. }),
                 "last {missing} bytes missing: {opened}"
@@ -187,6 +194,7 @@ fn store_damaged_while_open_is_out_of_use_until_reopened() {
             .verify()
             .await
             .expect_err("the damaged pages are read again");
+
         assert!(matches!(error, AuditError::Down { .. }), "{error}");
         let again = store.append(after(expected, expected.index.0 + 1)).await;
         assert_eq!(again, Err(error), "the store must stay out of use");
@@ -196,6 +204,7 @@ fn store_damaged_while_open_is_out_of_use_until_reopened() {
                 && opened.missing_records == 3000,
             "{opened}"
         );
+
         assert_eq!(
             store.append(after(ChainHead::GENESIS, 3000)).await,
             Ok(expected)
@@ -216,6 +225,7 @@ fn audit_log_is_restored_if_store_files_are_missing() {
             let _opened =
                 open_and_restore(dir.path(), expected, &format!("{missing} missing")).await;
         }
+
         // An interrupted opening leaves this file. sled cannot open the store while it exists.
         let dir = tempfile::tempdir().expect("a folder");
         copy(base.path(), dir.path());
@@ -230,6 +240,7 @@ fn audit_log_is_restored_if_store_files_are_missing() {
                 .condition,
             StoreCondition::Intact
         );
+
         // An interrupted creation leaves these files.
         let dir = tempfile::tempdir().expect("a folder");
         fs::create_dir_all(dir.path().join("store.new/blobs")).expect("a folder");
@@ -278,6 +289,7 @@ fn history_that_lacks_the_expected_head_is_quarantined() {
             let StoreCondition::Quarantined { why, .. } = &opened.condition else {
                 panic!("not quarantined: {opened}")
             };
+
             assert!(why.starts_with(reason), "{why}");
             assert!(
                 opened
@@ -316,6 +328,7 @@ fn edit_through_sled_is_detected() {
             "the store contains an unknown key",
         ),
     ];
+
     run(async {
         let base = tempfile::tempdir().expect("a folder");
         let expected = make(base.path(), 50).await;
@@ -342,6 +355,7 @@ fn rest_of_unfinished_append_is_removed() {
         [b"r".as_slice(), &51_u64.to_be_bytes(), &3_u32.to_be_bytes()].concat(),
         [b"c".as_slice(), &2_u64.to_be_bytes(), &51_u64.to_be_bytes()].concat(),
     ];
+
     // Use a new copy each time, because sled keeps a closed store locked for a moment.
     let edit = |from: &Path, edit_key: &dyn Fn(&sled::Db, &[u8])| {
         let dir = tempfile::tempdir().expect("a folder");
@@ -351,6 +365,7 @@ fn rest_of_unfinished_append_is_removed() {
         db.flush().expect("flushed");
         dir
     };
+
     run(async {
         let base = tempfile::tempdir().expect("a folder");
         let expected = make(base.path(), 50).await;
@@ -363,6 +378,7 @@ fn rest_of_unfinished_append_is_removed() {
                 .condition,
             StoreCondition::Intact
         );
+
         edit(dir.path(), &|db, key| {
             assert_eq!(db.get(key), Ok(None), "{key:?} is still there")
         });

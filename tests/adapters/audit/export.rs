@@ -26,11 +26,13 @@ fn export() -> String {
             store.verify().await,
             Ok(ChainCheck::Intact(head_of(RECORDS)))
         );
+
         let mut export = store.export(ChainHead::GENESIS);
         let mut bytes = Vec::new();
         while let Some(block) = export.next().await.expect("a block") {
             bytes.extend_from_slice(&block);
         }
+
         assert_eq!(export.head(), head_of(RECORDS));
         String::from_utf8(bytes).expect("utf-8")
     })
@@ -62,6 +64,7 @@ fn check(text: &str, head: Option<ChainHead>, expected: Result<&str, &str>) {
         Ok(text) => (text, 0, true),
         Err(text) => (text, 1, false),
     };
+
     assert_eq!(
         (status, rust.is_good()),
         (Some(code), good),
@@ -103,6 +106,7 @@ fn manipulated_record_is_named_by_both_verifiers() {
         None,
         Err("record 41 was changed"),
     );
+
     check(
         &edit(&text, |lines| drop(lines.remove(41))),
         None,
@@ -113,6 +117,7 @@ fn manipulated_record_is_named_by_both_verifiers() {
         None,
         Err("record 1 was dropped"),
     );
+
     check(
         &edit(&text, |lines| lines.swap(41, 42)),
         None,
@@ -123,6 +128,7 @@ fn manipulated_record_is_named_by_both_verifiers() {
         None,
         Err("record 30 was inserted"),
     );
+
     let twin =
         |lines: &mut Vec<String>| lines.insert(41, lines[41].replace("\"n\":41", "\"n\":14"));
     check(&edit(&text, twin), None, Err("record 41 was inserted"));
@@ -133,6 +139,7 @@ fn manipulated_record_is_named_by_both_verifiers() {
         None,
         Err("record 41 "),
     );
+
     check(
         &edit(&text, |lines| lines[41].truncate(150)),
         None,
@@ -160,6 +167,7 @@ fn missing_tail_is_only_detected_with_a_head() {
     let mut forged = head_of(100);
     forged.hash.0[9] ^= 1;
     check(&text, Some(forged), Err("record 100"));
+
     // The last line is incomplete.
     check(&text[..text.len() - 40], None, Err("record 120 "));
 }
@@ -180,6 +188,7 @@ fn export_can_start_after_any_record() {
         }
         String::from_utf8(bytes).expect("utf-8")
     });
+
     check(&text, Some(head_of(RECORDS)), Ok("20 records"));
     check(
         &edit(&text, |lines| drop(lines.remove(1))),

@@ -55,6 +55,7 @@ fn full_disk_is_reported_and_loses_nothing() {
             "no permission to mount a small disk",
         );
     };
+
     run(async {
         let dir = disk.path().join("audit");
         let (store, _) = open(&dir, ChainHead::GENESIS).await.expect("opened");
@@ -65,6 +66,7 @@ fn full_disk_is_reported_and_loses_nothing() {
                 Err(error) => break error,
             }
         };
+
         assert!(matches!(error, AuditError::DiskFull { .. }), "{error}");
         assert!(error.to_string().ends_with(": free some space"), "{error}");
         // Appended records can still be synced and read.
@@ -76,6 +78,7 @@ fn full_disk_is_reported_and_loses_nothing() {
             store.append(after(head, head.index.0 + 1)).await,
             Err(AuditError::DiskFull { .. })
         ));
+
         store.close().await.expect("closed");
         // While the disk is full, the store is not opened, moved or changed.
         let error = open(&dir, head).await.expect_err("no room");
@@ -87,6 +90,7 @@ fn full_disk_is_reported_and_loses_nothing() {
             .arg(disk.path())
             .status()
             .expect("mount runs");
+
         assert!(larger.success());
         let (store, opened) = open(&dir, head).await.expect("room again");
         assert_eq!(
@@ -109,6 +113,7 @@ fn disk_error_while_sled_opens_damages_nothing() {
             "no permission to mount a small disk",
         );
     };
+
     run(async {
         let dir = disk.path().join("audit");
         let expected = make(&dir, 60).await;
@@ -118,6 +123,7 @@ fn disk_error_while_sled_opens_damages_nothing() {
         {
             fs::remove_file(snapshot).expect("removed");
         }
+
         let mut fillers = (0..100).map(|n| disk.path().join(format!("filler-{n}")));
         let full = fillers
             .by_ref()
@@ -131,6 +137,7 @@ fn disk_error_while_sled_opens_damages_nothing() {
             (opened.condition, opened.head),
             (StoreCondition::Intact, expected)
         );
+
         assert_eq!(store.verify().await, Ok(ChainCheck::Intact(expected)));
     });
 }
@@ -158,8 +165,10 @@ fn missing_permissions_are_reported_and_nothing_changes() {
                 .contains(&format!("no permission to {what} in ")),
             "{error}"
         );
+
         fs::set_permissions(&file, before).expect("opened");
     }
+
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o555)).expect("closed");
     let elsewhere = parent.path().join("elsewhere");
     let error = without_root_rights(|| {
@@ -173,6 +182,7 @@ fn missing_permissions_are_reported_and_nothing_changes() {
             .contains("no permission to create the folder in "),
         "{error}"
     );
+
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o755)).expect("opened");
     let (_store, opened) = run(open(&dir, expected)).expect("all rights again");
     assert_eq!(

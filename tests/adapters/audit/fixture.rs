@@ -143,6 +143,7 @@ pub(crate) fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> 
             .to_string_lossy()
             .into_owned()
     };
+
     let mut paths: Vec<PathBuf> = entries
         .filter(|path| path.is_file() && matches(&name(path)))
         .collect();

@@ -34,6 +34,7 @@ fn writes_until_it_is_killed() {
     let Some(dir) = std::env::var_os(CHILD_DIR).map(PathBuf::from) else {
         return;
     };
+
     set_pdeathsig(Signal::SIGKILL).expect("dies with its parent");
     run(async {
         let (store, opened) = open(&dir.join("audit"), synced_head(&dir))
@@ -64,6 +65,7 @@ fn start_child(dir: &Path) -> Child {
             "--nocapture",
         ])
         .env(CHILD_DIR, dir);
+
     child
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -82,6 +84,7 @@ fn killed_writer_loses_no_synced_record() {
         if kill % 12 == 0 {
             dir = tempfile::tempdir().expect("a folder");
         }
+
         let before = synced_head(dir.path());
         let mut child = start_child(dir.path());
         // Every third kill hits the opening or the creation of the store. The others wait until the
@@ -95,6 +98,7 @@ fn killed_writer_loses_no_synced_record() {
             }
             sleep(Duration::from_millis(rng.below(250)));
         }
+
         child.kill().expect("killed");
         let status = child.wait().expect("gone");
         assert!(
@@ -114,6 +118,7 @@ fn killed_writer_loses_no_synced_record() {
                     .await
                     .expect("restored");
             }
+
             let head = store.head().await.expect("a head");
             assert!(
                 synced.index <= head.index,
@@ -124,6 +129,7 @@ fn killed_writer_loses_no_synced_record() {
                 Ok(ChainCheck::Intact(head)),
                 "kill {kill}"
             );
+
             let expected: Vec<_> = after(ChainHead::GENESIS, head.index.0)
                 .into_iter()
                 .map(|record| record.link)
@@ -137,6 +143,7 @@ fn killed_writer_loses_no_synced_record() {
             store.close().await.expect("closed");
         });
     }
+
     println!(
         "{KILLS} kills, {appended} records at most, {unsynced} unsynced ones survived, \
          {quarantined} stores quarantined"

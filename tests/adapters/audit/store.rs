@@ -35,6 +35,7 @@ fn appended_records_are_there_after_reopening() {
             let head = store.head().await.expect("a head");
             assert_eq!(store.append(after(head, last)).await, Ok(head_of(last)));
         }
+
         assert_eq!(store.checkpoint().await, Ok(head_of(200)));
         assert_eq!(store.verify().await, Ok(ChainCheck::Intact(head_of(200))));
         store.close().await.expect("closed");
@@ -49,6 +50,7 @@ fn appended_records_are_there_after_reopening() {
             store.get(RecordIndex(97)).await,
             Ok(Some(links(97)[96].clone()))
         );
+
         assert_eq!(store.get(RecordIndex(201)).await, Ok(None));
         assert_eq!(store.get(RecordIndex(0)).await, Ok(None));
     });
@@ -79,6 +81,7 @@ fn repeated_append_is_skipped_and_wrong_one_is_refused() {
             store.append(after(ChainHead::GENESIS, 25)).await,
             Ok(head_of(25))
         );
+
         assert_eq!(
             store.append(after(head_of(30), 31)).await,
             Err(AuditError::Gap {
@@ -88,6 +91,7 @@ fn repeated_append_is_skipped_and_wrong_one_is_refused() {
         );
         let mut wrong = after(head_of(25), 26);
         wrong[0].link.bytes.push(b' ');
+
         assert_eq!(
             store.append(wrong).await,
             Err(AuditError::WrongHash {
@@ -102,6 +106,7 @@ fn repeated_append_is_skipped_and_wrong_one_is_refused() {
                 at: RecordIndex(10)
             })
         );
+
         assert_eq!(all(&store).await, links(25));
     });
 }
@@ -134,6 +139,7 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             oldest(RecordFilter::Incident(incident)).await,
             expected(&|n| keys(n).incident == Some(incident))
         );
+
         let broker = BrokerId(2);
         assert_eq!(
             oldest(RecordFilter::Broker(broker)).await,
@@ -143,6 +149,7 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             topic: TopicId([1; 16]),
             number: 3,
         };
+
         assert_eq!(
             oldest(RecordFilter::Partition(id)).await,
             expected(&|n| keys(n).partitions.contains(&id))
@@ -155,6 +162,7 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             oldest(RecordFilter::Partition(unknown)).await,
             Vec::<u64>::new()
         );
+
         let from = LogTime(10_000);
         let to = LogTime(10_400);
         assert_eq!(
@@ -167,6 +175,7 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             oldest(RecordFilter::WallTime { from_ms, to_ms }).await,
             [100, 101, 102, 103, 104]
         );
+
         assert_eq!(
             oldest(RecordFilter::WallTime {
                 from_ms: to_ms,
@@ -179,6 +188,7 @@ fn records_are_found_by_incident_broker_partition_and_time() {
             find_indexes(&store, AuditQuery::newest_first(RecordFilter::All, 3)).await,
             [300, 299, 298]
         );
+
         let mut newest = expected(&|n| keys(n).brokers.contains(&broker));
         newest.reverse();
         assert_eq!(
@@ -210,12 +220,14 @@ fn page_is_limited_and_tells_whether_there_is_more() {
                 },
             ))
         };
+
         let all = page(1, 1000, usize::MAX).await.expect("a page");
         assert_eq!((all.links.len(), all.more), (100, false));
         let some = page(91, 9, usize::MAX).await.expect("a page");
         assert_eq!((some.links.len(), some.more), (9, true));
         let rest = page(91, 10, usize::MAX).await.expect("a page");
         assert_eq!((rest.links.len(), rest.more), (10, false));
+
         // Record 97 is larger than the limit, but a page always has at least one record.
         let large = page(97, 10, 100).await.expect("a page");
         assert_eq!((large.links.len(), large.more), (1, true));
@@ -248,12 +260,14 @@ fn foreign_store_is_refused_and_not_changed() {
                 .contains("node 1 of cluster cluster-1, not of node 2 of cluster cluster-1"),
             "{error}"
         );
+
         let mut other = options(dir.path());
         other.identity.cluster = ClusterId("cluster-2".to_owned());
         let error = AuditStore::open(other, ChainHead::GENESIS)
             .await
             .expect_err("another cluster");
         assert!(matches!(error, OpenError::OtherOwner { .. }), "{error}");
+
         // The version must be checked before the head, which this store does not have.
         let line = r#"{"cluster":"cluster-1","format":2,"node":1}"#;
         let text = format!("{line}\n{}\n", tanist_model::chain::sha256(line.as_bytes()));
@@ -272,6 +286,7 @@ fn foreign_store_is_refused_and_not_changed() {
             ),
             "{error}"
         );
+
         assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 1);
     });
 }
@@ -319,6 +334,7 @@ fn wrong_history_is_replaced_from_another_node() {
         let StoreCondition::Quarantined { moved_to, why } = opened.condition else {
             panic!("not quarantined: {:?}", opened.condition)
         };
+
         assert_eq!(
             fs::read_to_string(moved_to.join("WHY")).expect("a reason"),
             format!("{why}\n")
@@ -335,6 +351,7 @@ fn wrong_history_is_replaced_from_another_node() {
                 ))
                 .await
                 .expect("a page");
+
             let records =
                 page.links
                     .into_iter()
@@ -344,6 +361,7 @@ fn wrong_history_is_replaced_from_another_node() {
                     });
             store.append(records.collect()).await.expect("appended");
         }
+
         assert_eq!(all(&store).await, all(&peer).await);
         assert_eq!(
             store.reopen(expected).await.map(|opened| opened.condition),

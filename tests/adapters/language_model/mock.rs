@@ -101,6 +101,7 @@ impl Mock {
                 });
             }
         });
+
         Self { base_url, seen }
     }
 
@@ -161,6 +162,7 @@ async fn serve(
                 .write_all(format!("HTTP/1.1 200 OK\r\n{length}\r\n\r\n").as_bytes())
                 .await?;
             let mut piece = vec![b' '; 1 << 20];
+
             if !announced {
                 piece = [
                     format!("{:x}\r\n", piece.len()).into_bytes(),
@@ -169,6 +171,7 @@ async fn serve(
                 ]
                 .concat();
             }
+
             for _ in 0..MEGABYTES {
                 stream.write_all(&piece).await?;
                 seen.bytes_sent.fetch_add(piece.len(), Ordering::SeqCst);
@@ -181,6 +184,7 @@ async fn serve(
         }
         Manner::Closes => {}
     }
+
     stream.shutdown().await
 }
 
@@ -194,6 +198,7 @@ async fn read_request(stream: &mut TcpStream) -> std::io::Result<(String, Value)
         let Some((head, body)) = text.split_once("\r\n\r\n") else {
             continue;
         };
+
         let length = head.lines().find_map(|line| {
             line.to_lowercase()
                 .strip_prefix("content-length:")?

@@ -26,6 +26,7 @@ async fn alertmanager(people: &Server) -> Option<Alertmanager> {
     );
     let file = folder.path().join("config.yml");
     std::fs::write(&file, config).unwrap();
+
     match Alertmanager::start(&file).await {
         Ok(alertmanager) => Some(alertmanager),
         Err(error) => {
@@ -54,6 +55,7 @@ async fn active_silences(alertmanager: &Alertmanager) -> Vec<(String, jiff::Time
             silence["endsAt"].as_str().unwrap().parse().unwrap(),
         )
     };
+
     let mut silences: Vec<_> = active.map(one).collect();
     silences.sort();
     silences
@@ -75,6 +77,7 @@ fn told(received: &[Received]) -> Vec<String> {
             field(&alert["annotations"]["summary"])
         )
     };
+
     alerts.map(text).collect()
 }
 
@@ -84,6 +87,7 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
     let Some(alertmanager) = alertmanager(&people).await else {
         return;
     };
+
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
     let kind = ReceiverKind::Alertmanager {
@@ -97,6 +101,7 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
         told(&people.wait_for(1).await),
         ["firing warning: b2 crashed"]
     );
+
     node.send(&[crash(AlertLevel::Page, "3 partitions have no leader")]);
     people.wait_for(3).await;
     let mut changes = told(&people.settled().await);
@@ -106,6 +111,7 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
         "firing warning: b2 crashed",
         "resolved warning: 3 partitions have no leader",
     ];
+
     assert_eq!(changes, expected);
     assert!(
         node.notifier.problems.borrow().is_empty(),
@@ -143,6 +149,7 @@ async fn maintenance_silences_the_alerts_of_the_broker() {
     let Some(alertmanager) = alertmanager(&people).await else {
         return;
     };
+
     let folder = tempfile::tempdir().unwrap();
     let kind = ReceiverKind::Alertmanager {
         url: alertmanager.url.clone(),
@@ -152,12 +159,14 @@ async fn maintenance_silences_the_alerts_of_the_broker() {
     let node = Node::start(1, vec![receiver], folder.path().join("alerts.json")).await;
     node.send(&[]);
     let now = clock::wall_ms();
+
     let until = |minutes: u64| Maintenance {
         by: Person("alice".to_owned()),
         reason: "new disks".to_owned(),
         until: LogTime(0),
         until_wall_ms: now + minutes * 60_000,
     };
+
     // Alertmanager does not write the last zeros of a fraction.
     let end =
         |minutes: u64| jiff::Timestamp::from_millisecond((now + minutes * 60_000) as i64).unwrap();
@@ -173,6 +182,7 @@ async fn maintenance_silences_the_alerts_of_the_broker() {
             .zip(&minutes)
             .map(|(broker, minutes)| (broker.0.to_string(), end(*minutes)))
             .collect();
+
         let mut silences = Vec::new();
         for _ in 0..100 {
             silences = active_silences(&alertmanager).await;
@@ -181,6 +191,7 @@ async fn maintenance_silences_the_alerts_of_the_broker() {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+
         assert_eq!(silences, expected, "{:?}", node.notifier.problems.borrow());
     }
 }

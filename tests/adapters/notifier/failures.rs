@@ -67,6 +67,7 @@ async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
         count.fetch_add(1, Ordering::SeqCst);
         OK
     };
+
     let server = Server::start(reply).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
@@ -77,6 +78,7 @@ async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
         failed[0].body["id"], failed[1].body["id"],
         "a repeated message has the same ID"
     );
+
     let problem = node
         .notifier
         .problems
@@ -88,6 +90,7 @@ async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
         problem.contains("does not work now (503 Service Unavailable maintenance)"),
         "{problem}"
     );
+
     node.send(&ticket("b2 crashed again"));
     wait_for_file(&file, "the update", |alert| {
         alert["notification"]["title"] == "b2 crashed again"
@@ -100,6 +103,7 @@ async fn only_outdated_updates_are_lost_while_a_receiver_is_down() {
         types(&server.received()).contains(&"closed".to_owned())
     })
     .await;
+
     let mut types = types(&server.settled().await);
     types.dedup();
     assert_eq!(
@@ -120,6 +124,7 @@ async fn rate_limited_receiver_gets_the_message_after_the_pause() {
     };
     let server = Server::start(reply).await;
     let folder = tempfile::tempdir().unwrap();
+
     let node = Node::start(
         1,
         vec![webhook(&server.url, &folder)],
@@ -147,6 +152,7 @@ async fn refused_alert_does_not_delay_others() {
     };
     let server = Server::start(reply).await;
     let folder = tempfile::tempdir().unwrap();
+
     let node = Node::start(
         1,
         vec![webhook(&server.url, &folder)],
@@ -157,6 +163,7 @@ async fn refused_alert_does_not_delay_others() {
         key: "inc-20".to_owned(),
         ..crash(AlertLevel::Ticket, "b3 crashed")
     };
+
     node.send(&[crash(AlertLevel::Page, "b2 crashed"), other]);
     let has_arrived = || {
         server
@@ -172,6 +179,7 @@ async fn refused_alert_does_not_delay_others() {
         .get("webhook")
         .cloned()
         .unwrap();
+
     assert!(
         problem.contains("refuses the message (400 Bad Request bad)"),
         "{problem}"
@@ -190,6 +198,7 @@ async fn redirect_is_not_followed() {
         folder.path().join("alerts.json"),
     )
     .await;
+
     node.send(&ticket("b2 crashed"));
     server.wait_for(2).await;
     let problem = node
@@ -199,6 +208,7 @@ async fn redirect_is_not_followed() {
         .get("webhook")
         .cloned()
         .unwrap();
+
     assert!(
         problem.contains("redirects to another address"),
         "{problem}"
@@ -222,6 +232,7 @@ async fn unreachable_receiver_does_not_delay_others() {
         node.notifier.problems.borrow().contains_key("broken")
     })
     .await;
+
     let problem = node.notifier.problems.borrow()["broken"].clone();
     assert!(
         problem.contains("cannot reach 127.0.0.1:1 (Connection refused"),
@@ -242,6 +253,7 @@ async fn briefly_missing_alert_is_not_resolved() {
     node.send(&ticket("b2 crashed"));
     server.wait_for(1).await;
     node.send(&[]);
+
     // This is how long the alert is missing.
     tokio::time::sleep(Duration::from_millis(50)).await;
     node.send(&ticket("b2 crashed"));
@@ -259,6 +271,7 @@ fn connect(first: &mut Node, second: &mut Node) {
         first.to_peers.take().unwrap(),
         second.from_peers.clone(),
     ));
+
     tokio::spawn(forward(
         second.to_peers.take().unwrap(),
         first.from_peers.clone(),
@@ -287,6 +300,7 @@ async fn next_node_repeats_nothing_and_loses_nothing() {
         key: "inc-20".to_owned(),
         ..crash(AlertLevel::Ticket, "b3 crashed")
     };
+
     let both = [ticket("b2 crashed"), vec![other]].concat();
     first.send(&both);
     server.wait_for(2).await;
@@ -321,6 +335,7 @@ async fn message_of_a_node_that_died_is_sent_again() {
     connect(&mut first, &mut second);
     first.send(&ticket("b2 crashed"));
     let is_sending = |alert: &Json| !alert["deliveries"]["webhook"]["sending"].is_null();
+
     wait_for_file(
         &file,
         "the other node to know about the message",
@@ -345,6 +360,7 @@ async fn restarted_nodes_remember_what_was_sent() {
         alert["deliveries"]["webhook"]["open_as"] == "ticket"
     })
     .await;
+
     drop(node);
     let node = Node::start(1, vec![webhook(&server.url, &folder)], file).await;
     node.send(&ticket("b2 crashed"));

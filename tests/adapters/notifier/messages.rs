@@ -27,6 +27,7 @@ async fn story(server: &Server, receiver: Receiver, counts: [usize; 3]) -> Vec<R
         "{:?}",
         node.notifier.problems.borrow()
     );
+
     received
 }
 
@@ -60,6 +61,7 @@ fn masked(body: &Json) -> Json {
                     },
                 )
             };
+
             fields.iter().map(field).collect()
         }
         Json::Array(items) => items.iter().map(masked).collect(),
@@ -92,6 +94,7 @@ async fn pagerduty_gets_one_alert_for_each_level() {
         [1, 3, 4],
     )
     .await;
+
     check(&received, &expect_file!["expected/pagerduty.txt"]);
 }
 
@@ -114,6 +117,7 @@ async fn slack_webhook_gets_a_message_when_the_level_rises() {
         [1, 2, 3],
     )
     .await;
+
     check(&received, &expect_file!["expected/slack-webhook.txt"]);
 }
 
@@ -133,6 +137,7 @@ async fn slack_bot_edits_its_message_and_replies() {
         token_file,
         channel: "#kafka-alerts".to_owned(),
     };
+
     let received = story(
         &server,
         receiver("Slack", AlertLevel::Ticket, kind),
@@ -144,6 +149,7 @@ async fn slack_bot_edits_its_message_and_replies() {
             .iter()
             .all(|request| request.headers["authorization"] == "Bearer xoxb-1")
     );
+
     check(&received, &expect_file!["expected/slack-bot.txt"]);
 }
 
@@ -164,6 +170,7 @@ async fn deleted_slack_message_is_posted_again() {
         token_file,
         channel: "#kafka-alerts".to_owned(),
     };
+
     let received = story(
         &server,
         receiver("Slack", AlertLevel::Ticket, kind),
@@ -174,6 +181,7 @@ async fn deleted_slack_message_is_posted_again() {
         .iter()
         .map(|request| request.path.as_str())
         .collect();
+
     assert_eq!(
         paths,
         [
@@ -184,6 +192,7 @@ async fn deleted_slack_message_is_posted_again() {
             "/chat.postMessage"
         ]
     );
+
     assert_eq!(received[2].body["ts"], Json::Null);
 }
 
@@ -203,6 +212,7 @@ async fn teams_gets_an_adaptive_card() {
         [1, 2, 3],
     )
     .await;
+
     check(&received, &expect_file!["expected/teams.txt"]);
 }
 
@@ -222,6 +232,7 @@ async fn webhook_gets_signed_cloud_events() {
         [1, 2, 3],
     )
     .await;
+
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, b"It's a Secret to Everybody");
     for request in &received {
         assert_eq!(
@@ -232,5 +243,6 @@ async fn webhook_gets_signed_cloud_events() {
         let signature = hex::decode(signature.strip_prefix("sha256=").unwrap()).unwrap();
         ring::hmac::verify(&key, &request.bytes, &signature).unwrap();
     }
+
     check(&received, &expect_file!["expected/webhook.txt"]);
 }

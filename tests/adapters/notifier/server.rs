@@ -68,9 +68,11 @@ impl Server {
                     seen.push(request.clone());
                     reply(seen.len() - 1, &request)
                 };
+
                 respond(reply).await
             }
         });
+
         tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });
         Self { url, received }
     }

@@ -36,6 +36,7 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec![certificate_name(node)]).expect("a name");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
+
         // Tests run in parallel, and must not overwrite each other's files.
         let folder = tempfile::tempdir_in(&self.dir).expect("a directory").keep();
         let path = |kind: &str| folder.join(format!("{node}-{kind}.pem"));

@@ -30,6 +30,7 @@ async fn stopping_leader_transfers_its_leadership() {
             Node::start(*me, &homes, &settings, election_ticks).await,
         );
     }
+
     let old_leader = nodes.remove(&NodeId(1)).unwrap();
     let others: Vec<&Node> = nodes.values().collect();
     assert_eq!(leader(&[&old_leader]).await, 0);
@@ -41,6 +42,7 @@ async fn stopping_leader_transfers_its_leadership() {
         all_follow.then_some(())
     })
     .await;
+
     let term = old_leader.peer().await.leadership.term;
 
     transfer_leadership(&old_leader.ledger, NodeId(1), old_leader.role.clone()).await;
@@ -67,6 +69,7 @@ async fn stopping_follower_does_not_transfer_leadership() {
         RaftRole::Leading,
         "one node of three has no majority"
     );
+
     transfer_leadership(&alone.ledger, NodeId(1), alone.role.clone()).await;
     alone.stop().await;
 }
@@ -81,6 +84,7 @@ async fn request_to_a_stopped_leader_is_answered() {
         homes.init(*me, &first);
         nodes.push(Node::start(*me, &homes, &settings, 20).await);
     }
+
     let leader_index = leader(&nodes.iter().collect::<Vec<_>>()).await;
     let old_leader = nodes.remove(leader_index);
     let follower = &nodes[0];
@@ -89,6 +93,7 @@ async fn request_to_a_stopped_leader_is_answered() {
     })
     .await;
     old_leader.stop().await;
+
     // The follower does not know yet that the leader has stopped.
     let answer = follower
         .ask(RequestBody::Pause {

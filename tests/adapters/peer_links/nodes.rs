@@ -90,6 +90,7 @@ impl Node {
             .filter(|(id, _)| **id != me)
             .map(|(id, at)| (*id, *at))
             .collect();
+
         let links = until("the address is free", async || {
             let options = options(me, settings[&me], &others, certificate(me));
             PeerLinks::start(options, events.clone()).await.ok()
@@ -100,6 +101,7 @@ impl Node {
             election_ticks,
             ..PeerOptions::for_trio(me, me.0)
         };
+
         let options = LedgerOptions {
             peer,
             recover_bytes_max: 1 << 20,
@@ -120,6 +122,7 @@ impl Node {
             },
             State::default(),
         );
+
         let reviewer = Arc::new(None::<Arc<LanguageModel>>);
         let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
         let ports = Ports {
@@ -129,6 +132,7 @@ impl Node {
             ledger: started.ledger,
             reviewer,
         };
+
         let (requests, request_receiver) = mpsc::channel(8);
         let inputs = Inputs {
             requests: request_receiver,
@@ -138,6 +142,7 @@ impl Node {
             group_alerts: mpsc::channel(1).1,
             planned: mpsc::channel(1).1,
         };
+
         let driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
         let (stop, stopped) = oneshot::channel();
         let driver = tokio::spawn(driver.run(async { stopped.await.unwrap() }));
@@ -167,6 +172,7 @@ impl Node {
             .send(PendingRequest { request, reply })
             .await
             .unwrap();
+
         tokio::time::timeout(PATIENCE, answer)
             .await
             .unwrap()

@@ -22,6 +22,7 @@ async fn replacement_of_lost_node_gets_the_state_and_votes() {
         homes.init(*me, &first);
         nodes.push(Node::start(*me, &homes, &settings, ELECTION_TICKS).await);
     }
+
     let leader_index = leader(&nodes.iter().collect::<Vec<_>>()).await;
     let reason = "this must reach the new node".parse::<Reason>().unwrap();
     let answer = nodes[leader_index].ask(RequestBody::Pause { reason }).await;
@@ -38,6 +39,7 @@ async fn replacement_of_lost_node_gets_the_state_and_votes() {
     for node in nodes {
         node.stop().await;
     }
+
     let first = Node::start(NodeId(1), &homes, &settings, ELECTION_TICKS).await;
     let second = Node::start(NodeId(2), &homes, &settings, ELECTION_TICKS).await;
 

@@ -45,6 +45,7 @@ impl Node {
                 }
             }
         };
+
         timeout(PATIENCE, waiting)
             .await
             .expect("the event must arrive in time")
@@ -105,6 +106,7 @@ pub(crate) fn options(
         .iter()
         .map(|(node, address)| (*node, address.to_string()))
         .collect();
+
     LinkOptions {
         identity,
         listen,

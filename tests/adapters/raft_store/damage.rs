@@ -54,6 +54,7 @@ fn flipped_bit_is_reported_or_harmless() {
             // Opening and closing the store once removes the traces of the crash.
             assert_eq!(holds(base.path(), WRITES).unwrap(), WRITES);
         }
+
         for name in FILES {
             let intact = fs::read(base.path().join(name)).unwrap();
             let used = intact.iter().rposition(|byte| *byte != 0).unwrap() + 1;
@@ -66,6 +67,7 @@ fn flipped_bit_is_reported_or_harmless() {
             }
         }
     }
+
     assert!(
         reported > 25,
         "only {reported} of 240 flipped bits were reported, so most hit unused space"
@@ -95,9 +97,11 @@ fn truncated_file_is_reported_or_harmless() {
             if intact.len() <= length {
                 continue;
             }
+
             let copy = copy_as_after_crash(dir.path());
             fs::write(copy.path().join(name), &intact[..length]).unwrap();
             let reported = is_reported(copy.path(), WRITES);
+
             // One complete slot of the write counter is enough, and the last pages of the database
             // may be unused.
             let harmless = if name == "raft.writes" {
@@ -108,6 +112,7 @@ fn truncated_file_is_reported_or_harmless() {
             assert!(reported || harmless, "{name} with {length} bytes");
         }
     }
+
     drop(store);
 }
 

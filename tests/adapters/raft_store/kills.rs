@@ -41,6 +41,7 @@ pub(crate) fn listen(child: &mut Child, until: impl Fn(u64) -> bool) -> (u64, Op
             return (newest, Some(error.to_owned()));
         }
     }
+
     (newest, None)
 }
 
@@ -60,11 +61,13 @@ fn killed_writer_loses_no_acknowledged_write() {
             child.kill().expect("the writer runs");
             listen(&mut child, |_| false)
         };
+
         child.wait().expect("the writer was started");
         assert_eq!(error, None, "kill {kill}");
         acknowledged = acknowledged.max(newest);
         let last =
             holds(dir.path(), acknowledged).unwrap_or_else(|error| panic!("kill {kill}: {error}"));
+
         // At most the interrupted write may have survived without being acknowledged.
         assert!(
             last <= acknowledged + 1,
@@ -72,6 +75,7 @@ fn killed_writer_loses_no_acknowledged_write() {
         );
         acknowledged = last;
     }
+
     assert!(
         acknowledged > KILLS * 10,
         "only {acknowledged} writes: the writers were killed too early"

@@ -25,6 +25,7 @@ fn full_disk_is_reported_and_loses_nothing() {
         error.contains("no room left on the disk") && error.contains("make room"),
         "{error}"
     );
+
     assert!(
         acknowledged > 50,
         "only {acknowledged} writes before the limit"
@@ -35,6 +36,7 @@ fn full_disk_is_reported_and_loses_nothing() {
     for index in last..last + 20 {
         store.persist(&persist(index)).unwrap();
     }
+
     drop(store);
     assert_eq!(holds(dir.path(), last + 19).unwrap(), last + 19);
 }

@@ -81,6 +81,7 @@ pub(crate) fn holds(dir: &Path, acknowledged: u64) -> Result<u64, StoreError> {
         acknowledged <= last,
         "entries up to {acknowledged} were acknowledged, but the log ends at {last}"
     );
+
     assert!(
         acknowledged <= recovered.hard_state.commit.0 + 1,
         "the hard state is too old"
@@ -93,6 +94,7 @@ pub(crate) fn holds(dir: &Path, acknowledged: u64) -> Result<u64, StoreError> {
             entry.index
         );
     }
+
     Ok(last)
 }
 

@@ -53,6 +53,7 @@ impl TopicPlan {
                 .take(REPLICATION_FACTOR)
                 .collect()
         };
+
         Self {
             name: name.to_owned(),
             replicas: (0..partitions).map(replicas).collect(),
@@ -102,6 +103,7 @@ impl Cluster {
                 Err(error) => answers.push(error.to_string()),
             }
         }
+
         Err(LabError::Kafka {
             action: "find the active controller".to_owned(),
             answer: answers.join("; "),
@@ -153,6 +155,7 @@ impl Cluster {
             replicas: plan.replicas.clone(),
             settings,
         };
+
         // Any broker forwards it to the active controller.
         let broker = self.connect_any_broker().await?;
         let outcomes = broker
@@ -166,6 +169,7 @@ impl Cluster {
                 refused.message.as_deref().unwrap_or_default()
             )));
         }
+
         let for_partitions = PARTITION_CREATE_TIMEOUT
             .saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
         self.await_in_sync(
@@ -267,10 +271,12 @@ impl Cluster {
                         ids.sort_unstable();
                         Some(ids)
                     });
+
             let listed = futures::future::join_all(requests).await;
             if listed.iter().all(|ids| ids.as_ref() == Some(&all)) {
                 return Ok(());
             }
+
             wait.pause(POLL_INTERVAL, || format!("{listed:?}")).await?;
         }
     }
@@ -290,6 +296,7 @@ impl Cluster {
                 .into_iter()
                 .find(|view| view.name == topic)
         });
+
         futures::future::join_all(requests)
             .await
             .into_iter()
@@ -418,6 +425,7 @@ fn describe_views(views: &[TopicView]) -> String {
             ),
         }
     };
+
     if views.is_empty() {
         "no broker answered".to_owned()
     } else {
@@ -512,6 +520,7 @@ mod tests {
             },
             offline: vec![],
         };
+
         let partitions = (0..in_sync + not).map(partition).collect();
         TopicView {
             name: "orders".to_owned(),
@@ -534,6 +543,7 @@ mod tests {
             text.starts_with("5 in sync, 1995 not, such as [PartitionView { index: 5,"),
             "{text}"
         );
+
         assert!(text.len() < 1_000, "{}", text.len());
         let unknown = TopicView {
             error: Some(ResponseError::UnknownTopicOrPartition),

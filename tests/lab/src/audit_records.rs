@@ -54,6 +54,7 @@ pub(crate) async fn read_since(
             ],
         )
         .await?;
+
     let mut entries = parse_entries(&output)?;
     entries.retain(|entry| index < entry.index.0);
     Ok(entries)

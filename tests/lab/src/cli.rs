@@ -249,6 +249,7 @@ fn description_table(description: &Description) -> Table {
         .map(str::to_owned)
         .into_iter()
         .chain(listeners.iter().cloned());
+
     table.set_header(head);
     let pid = |pid: Option<u32>| pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string());
     let brokers = description.brokers.iter().map(|broker| {
@@ -259,6 +260,7 @@ fn description_table(description: &Description) -> Table {
             &broker.listeners,
         )
     });
+
     let controllers = description.controllers.iter().map(|controller| {
         (
             controller.id.to_string(),
@@ -279,5 +281,6 @@ fn description_table(description: &Description) -> Table {
                 .chain(listeners.iter().map(address)),
         );
     }
+
     table
 }

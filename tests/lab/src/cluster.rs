@@ -74,18 +74,21 @@ impl Cluster {
         for id in cluster.nodes.keys() {
             cluster.spawn(*id)?;
         }
+
         let deadline = clock::now() + START_TIMEOUT;
         for id in cluster.nodes.keys() {
             cluster
                 .await_node_ready(*id, deadline.saturating_duration_since(clock::now()))
                 .await?;
         }
+
         cluster
             .await_all_brokers_listed(deadline.saturating_duration_since(clock::now()))
             .await?;
         if !cluster.options.logins.is_empty() {
             cluster.create_user().await?;
         }
+
         Ok(cluster)
     }
 
@@ -241,6 +244,7 @@ impl Cluster {
         {
             return Ok(());
         }
+
         let log = node.folder.join("server.log");
         let log_from =
             fs::metadata(&log).map_or(0, |meta| usize::try_from(meta.len()).unwrap_or(usize::MAX));
@@ -253,6 +257,7 @@ impl Cluster {
             ["nice", "-n", &niceness.to_string(), "java", "-Xms64m", heap]
                 .map(str::to_owned)
                 .to_vec();
+
         program.extend(JVM_OPTIONS.map(str::to_owned));
         program.push(format!(
             "-Djdk.net.hosts.file={}",
@@ -263,6 +268,7 @@ impl Cluster {
             "kafka.Kafka".to_owned(),
             node.folder.join("node.properties").display().to_string(),
         ]);
+
         let process = Arc::new(self.spawner.spawn(&format!("node {id}"), &program, &log)?);
         *incarnation = Some(ProcessIncarnation { process, log_from });
         Ok(())
@@ -283,6 +289,7 @@ impl Cluster {
             .enable_all()
             .build()
             .map_err(LabError::socket("start the threads of the proxies"))?;
+
         let spawner = ProcessSpawner::start()?;
         let roles = settings::nodes(&options);
         let links = Arc::new(Links::open(runtime.handle(), &roles)?);
@@ -298,10 +305,12 @@ impl Cluster {
                 DiskKind::Folder
             };
             let volume = Volume::make(disk, &node_folder, &mount, &spawner)?;
+
             // Kafka would take `lost+found` in the root of a file system for a broken partition.
             for data in options.log_directories(&node_folder) {
                 fs::create_dir_all(&data).map_err(LabError::file("make", &data))?;
             }
+
             let write = |name: &str, text: String| {
                 fs::write(node_folder.join(name), text)
                     .map_err(LabError::file("write", node_folder.join(name)))
@@ -311,6 +320,7 @@ impl Cluster {
                 settings::properties(&options, &links, id, role, &node_folder, &secrets),
             )?;
             write("hosts", settings::hosts(&options, id))?;
+
             nodes.insert(
                 id,
                 Node {
@@ -321,6 +331,7 @@ impl Cluster {
                 },
             );
         }
+
         let cluster_id = format::format_log_folders(&jars, &nodes, &options)?;
         Ok(Self {
             options,
@@ -385,6 +396,7 @@ impl Drop for Cluster {
             // Dropping the last reference kills and reaps the process.
             *incarnation = None;
         }
+
         if let Some(runtime) = self.runtime.take() {
             // Dropping a runtime normally blocks, which panics inside another runtime.
             runtime.shutdown_background();

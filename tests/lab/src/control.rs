@@ -91,6 +91,7 @@ impl Description {
                 })
                 .collect(),
         });
+
         let controllers = cluster
             .links
             .controllers()
@@ -173,6 +174,7 @@ impl ControlServer {
             Ok(done) => Reply::Done(done),
             Err(error) => Reply::Refused(error_chain(&error)),
         };
+
         let mut text =
             serde_json::to_string(&reply).map_err(|error| LabError::Usage(error.to_string()))?;
         text.push('\n');
@@ -198,6 +200,7 @@ impl ControlServer {
                     self.write_description()?;
                     return Ok(format!("injected and healed: {fault}"));
                 }
+
                 self.active_faults
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
@@ -286,6 +289,7 @@ pub async fn send_request(dir: &Path, request: &Request) -> Result<Reply, LabErr
         .write_all(text.as_bytes())
         .await
         .map_err(|error| no_answer(error.to_string()))?;
+
     let mut line = String::new();
     BufReader::new(stream)
         .read_line(&mut line)

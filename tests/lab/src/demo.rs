@@ -84,6 +84,7 @@ async fn play(args: &DemoArgs) -> Result<(), LabError> {
         // `run` waits for Ctrl-C.
         std::future::pending::<()>().await;
     }
+
     println!(
         "\nTo see how Tanist decided, run `make demo KEEP=1` and then `tanist why {incident}`."
     );

@@ -65,6 +65,7 @@ pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
             names.join(", ")
         )));
     }
+
     args.kafka
         .iter()
         .try_for_each(|kafka| simulated_version(kafka).map(|_| ()))?;
@@ -79,6 +80,7 @@ pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
                 .iter()
                 .all(|cell| recording.cells.contains_key(&(batch.state, *cell)))
         };
+
         todo.retain(|batch| args.again || !recorded(batch));
         for cluster_kind in ClusterKind::ALL {
             let batches: Vec<&CellBatch> = todo
@@ -93,6 +95,7 @@ pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
                 );
                 write(&path, &recording)
             };
+
             match run_batches(kafka, cluster_kind, &batches, end, &mut store).await {
                 Err(LabError::Skipped(reason)) => {
                     println!("skipped: {} batches: {reason}", batches.len())
@@ -101,6 +104,7 @@ pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -117,6 +121,7 @@ async fn run_batches(
             if end.is_some_and(|end| end <= clock::now()) {
                 return Ok(());
             }
+
             current = current.filter(|(_, since)| since.elapsed() < CLUSTER_AGE_MAX);
             let (mut runner, since) = match current.take() {
                 Some(current) => current,
@@ -150,6 +155,7 @@ async fn run_batches(
             }
         }
     }
+
     Ok(())
 }
 
@@ -183,6 +189,7 @@ fn cluster_options(kafka: &str, cluster_kind: ClusterKind) -> ClusterOptions {
         "leader.imbalance.check.interval.seconds={}",
         REBALANCE_INTERVAL.as_secs()
     );
+
     match cluster_kind {
         ClusterKind::Tuned => tuned,
         ClusterKind::TunedFreezable => ClusterOptions {

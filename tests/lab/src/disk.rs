@@ -64,6 +64,7 @@ impl Volume {
                 "disk faults mount file systems, which needs root".to_owned(),
             ));
         }
+
         let image = work_folder.join("disk.img");
         File::create(&image)
             .and_then(|file| file.set_len(IMAGE_BYTES))
@@ -74,6 +75,7 @@ impl Volume {
         } else {
             Device::Loop
         };
+
         let block = match device {
             Device::Loop => image,
             Device::Stallable { .. } => work_folder.join("window").join("nbd"),
@@ -88,6 +90,7 @@ impl Volume {
                 &text(&block),
             ],
         )?;
+
         run_tool("mount", &["-o", "loop", &text(&block), &text(mount)])?;
         Ok(Some(Self {
             mount: mount.to_owned(),
@@ -108,6 +111,7 @@ impl Volume {
         ] {
             run_tool(program, &[argument])?;
         }
+
         let socket = work_folder.join("disk.sock");
         let mount_folder = work_folder.join("window");
         let log = work_folder.join("disk.log");
@@ -118,6 +122,7 @@ impl Volume {
             &words(&["nbdkit", "-f", "-U", &text(&socket), "file", &text(image)]),
             &log,
         )?;
+
         wait_until("nbdkit to listen", &disk, || socket.exists())?;
         let file = mount_folder.join("nbd");
         let show = words(&["nbdfuse", &text(&file), "--unix", &text(&socket)]);

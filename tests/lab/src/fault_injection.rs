@@ -127,6 +127,7 @@ impl Cluster {
                 links.recheck_targets(id);
             });
         }
+
         Ok(())
     }
 

@@ -28,6 +28,7 @@ impl Folder {
                 .map(Self::Named)
                 .map_err(LabError::file("find", path));
         }
+
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_path_buf);
         remove_abandoned(&parent);
         let temporary = tempfile::Builder::new()
@@ -53,6 +54,7 @@ fn remove_abandoned(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else {
         return;
     };
+
     for path in entries.flatten().map(|entry| entry.path()) {
         let is_lab_folder = path
             .file_name()

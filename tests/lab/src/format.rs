@@ -24,6 +24,7 @@ pub(crate) fn format_log_folders(
     let Some((first_id, first)) = nodes.iter().find(|(_, node)| node.roles.is_controller()) else {
         return Err(LabError::Usage("a cluster needs a controller".to_owned()));
     };
+
     let properties = first.folder.join("node.properties");
     let output = Command::new("java")
         .args(JVM_OPTIONS)
@@ -37,6 +38,7 @@ pub(crate) fn format_log_folders(
             package: "openjdk-17-jre-headless",
             source,
         })?;
+
     if !output.status.success() {
         return Err(LabError::Command {
             command: format!("kafka.tools.StorageTool format of node {first_id}"),
@@ -47,12 +49,14 @@ pub(crate) fn format_log_folders(
             ),
         });
     }
+
     let formatted = options.log_directories(&first.folder);
     for (id, node) in nodes.iter().filter(|(id, _)| *id != first_id) {
         for (from, to) in formatted.iter().zip(options.log_directories(&node.folder)) {
             copy_formatted(from, *first_id, &to, *id, node.roles)?;
         }
     }
+
     Ok(cluster_id)
 }
 
@@ -68,6 +72,7 @@ fn copy_formatted(
         let Some(name) = path.file_name() else {
             continue;
         };
+
         if path.is_dir() {
             // Since 4.4, the metadata log of a controller begins with a snapshot of the cluster's
             // features (KIP-1170).
@@ -78,10 +83,12 @@ fn copy_formatted(
             }
             continue;
         }
+
         if name != "meta.properties" {
             fs::copy(&path, to.join(name)).map_err(LabError::file("copy", &path))?;
             continue;
         }
+
         let text = fs::read_to_string(&path).map_err(LabError::file("read", &path))?;
         let lines = text.lines().map(|line| match line.split_once('=') {
             Some(("node.id", id)) if id == from_id.to_string() => format!("node.id={to_id}\n"),
@@ -91,6 +98,7 @@ fn copy_formatted(
         fs::write(to.join(name), lines.collect::<String>())
             .map_err(LabError::file("write", to.join(name)))?;
     }
+
     Ok(())
 }
 
@@ -114,6 +122,7 @@ fn random_kafka_id() -> String {
             .copied()
             .map_or('A', char::from)
     };
+
     let id: String = (0..22).map(digit).collect();
     id.strip_prefix('-')
         .map_or_else(|| id.clone(), |rest| format!("A{rest}"))

@@ -56,6 +56,7 @@ pub(crate) async fn forward_connection(
             Some(requests),
             mode.clone(),
         );
+
         let outbound = forward_one_way(
             server_read,
             client_write,
@@ -68,6 +69,7 @@ pub(crate) async fn forward_connection(
             () = await_cut(mode) => false,
         }
     };
+
     if !closed_by_both {
         reset(client);
         reset(server);
@@ -127,6 +129,7 @@ async fn read(
             }
             Err(_) => StreamEvent::Reset,
         };
+
         let last = !matches!(event, StreamEvent::Bytes(..));
         if sender.send(event).await.is_err() || last {
             return;
@@ -156,6 +159,7 @@ async fn write(
                 counter.held.fetch_sub(1, Ordering::Relaxed);
                 released.then_some(()).ok_or(PeerGone)?;
             }
+
             mode.wait_for(|mode| {
                 mode.held_follower
                     .is_none_or(|follower| !is_sent_by(follower, bytes))
@@ -163,6 +167,7 @@ async fn write(
             .await
             .map_err(|_| PeerGone)?;
         }
+
         mode.wait_for(|mode| mode.gate.passes(direction))
             .await
             .map_err(|_| PeerGone)?;
@@ -178,6 +183,7 @@ async fn write(
             StreamEvent::Reset => return Err(PeerGone),
         }
     }
+
     Ok(())
 }
 
@@ -249,6 +255,7 @@ impl FrameParser {
                 rest = rest.get(passed..).unwrap_or_default();
                 continue;
             }
+
             let (head, tail) = rest.split_at(
                 rest.len()
                     .min(LENGTH_BYTES.saturating_sub(self.length.len())),
@@ -261,6 +268,7 @@ impl FrameParser {
                 begun += 1;
             }
         }
+
         begun
     }
 }
@@ -280,6 +288,7 @@ mod tests {
                     .chain(vec![0xAB; usize::try_from(*length).unwrap()])
             })
             .collect();
+
         for size in 1..frames.len() {
             let mut parser = FrameParser::default();
             let counted: u64 = frames

@@ -39,6 +39,7 @@ impl Jars {
             version: version.to_owned(),
             folder: cache.join(&name),
         };
+
         if !jars.folder.is_dir() {
             let lock_path = cache.join(format!("{name}.lock"));
             let lock = File::create(&lock_path).map_err(LabError::file("make", &lock_path))?;
@@ -48,6 +49,7 @@ impl Jars {
                 jars.download(&cache.join(format!("{name}.part")))?;
             }
         }
+
         Ok(jars)
     }
 
@@ -74,6 +76,7 @@ impl Jars {
         if part.exists() {
             fs::remove_dir_all(part).map_err(LabError::file("clear", part))?;
         }
+
         fs::create_dir_all(part).map_err(LabError::file("make", part))?;
         for (name, text) in [
             ("pom.xml", POM_XML),
@@ -82,6 +85,7 @@ impl Jars {
         ] {
             fs::write(part.join(name), text).map_err(LabError::file("write", part.join(name)))?;
         }
+
         eprintln!(
             "Downloading Kafka {} from Maven Central (50 MB). This takes about a minute.",
             self.version
@@ -101,6 +105,7 @@ impl Jars {
                 package: "maven",
                 source,
             })?;
+
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let from = text
@@ -114,6 +119,7 @@ impl Jars {
                 output: tail.to_owned(),
             });
         }
+
         fs::rename(part, &self.folder).map_err(LabError::file("rename", part))
     }
 }

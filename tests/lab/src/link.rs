@@ -94,6 +94,7 @@ impl Link {
             requests: forward::RequestCounts::default(),
             connections: AtomicU64::default(),
         });
+
         let supervisor = runtime
             .spawn(supervise(Arc::clone(&shared), gate_mode))
             .abort_handle();
@@ -163,6 +164,7 @@ async fn supervise(shared: Arc<LinkState>, mut mode: watch::Receiver<LinkMode>) 
                 await_gate_change(&mut change, gate).await
             }
         };
+
         if result.is_err() {
             return;
         }
@@ -185,11 +187,13 @@ async fn accept_connections(
     while refuses_connections(shared.target).await {
         time::sleep(RECHECK_INTERVAL).await;
     }
+
     let Ok(listener) = shared.port.listen(BACKLOG) else {
         // The kernel may not have removed the old listener yet. The caller tries again.
         time::sleep(RECHECK_INTERVAL).await;
         return;
     };
+
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
@@ -245,6 +249,7 @@ async fn fill_queue(port: &ReservedPort) -> (Option<TcpListener>, Vec<TcpStream>
     let Ok(listener) = port.listen(0) else {
         return (None, Vec::new());
     };
+
     let mut fillers = Vec::new();
     // A queue of length 0 holds one connection. The loop ends when a connection attempt hangs.
     while let Ok(Ok(filler)) = time::timeout(FILL_TIMEOUT, TcpStream::connect(port.address())).await
@@ -254,6 +259,7 @@ async fn fill_queue(port: &ReservedPort) -> (Option<TcpListener>, Vec<TcpStream>
             break;
         }
     }
+
     (Some(listener), fillers)
 }
 

@@ -59,6 +59,7 @@ impl Links {
                 links.open_controller(runtime, ControllerId(*id), &brokers)?;
             }
         }
+
         Ok(links)
     }
 
@@ -95,6 +96,7 @@ impl Links {
                     .insert(Route::Controller(controller, *broker), link);
             }
         }
+
         self.controller_ports.insert(controller, quorum);
         Ok(())
     }

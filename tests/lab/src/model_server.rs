@@ -30,12 +30,14 @@ impl ModelServer {
         if !server.exists() || !model.exists() {
             return Ok(None);
         }
+
         let address = ReservedPort::any()?.address();
         let mut program = vec![
             server.display().to_string(),
             "--model".to_owned(),
             model.display().to_string(),
         ];
+
         // On a busy machine, a second thread makes it slower, because the threads wait for each
         // other by spinning.
         let options = format!(
@@ -47,6 +49,7 @@ impl ModelServer {
             .map_err(LabError::file("create a log in", &std::env::temp_dir()))?;
         let spawner = ProcessSpawner::start()?;
         let process = spawner.spawn("llama-server", &program, log.path())?;
+
         let is_ready = async || {
             let url = format!("http://{address}/health");
             http_client(&url)
@@ -57,6 +60,7 @@ impl ModelServer {
                 .await?
                 .error_for_status()
         };
+
         let ready = async {
             while is_ready().await.is_err() && process.exit_status().is_none() {
                 tokio::time::sleep(START_CHECK_INTERVAL).await;
@@ -70,6 +74,7 @@ impl ModelServer {
                 "llama-server did not start:\n{output}"
             )));
         }
+
         Ok(Some(Self {
             url: format!("http://{address}/v1"),
             _process: process,

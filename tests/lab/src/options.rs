@@ -78,6 +78,7 @@ impl ClusterOptions {
                 self.brokers
             )));
         }
+
         if let Some(line) = self
             .settings
             .iter()
@@ -87,6 +88,7 @@ impl ClusterOptions {
                 "invalid Kafka setting {line:?}; write it as KEY=VALUE"
             )));
         }
+
         let digits_and_dots = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
         if !digits_and_dots(&self.kafka) {
             return Err(LabError::Usage(format!(
@@ -94,6 +96,7 @@ impl ClusterOptions {
                 self.kafka
             )));
         }
+
         Ok(())
     }
 }

@@ -70,6 +70,7 @@ impl ProcessSpawner {
         command.stdin(Stdio::null()).stdout(file).stderr(errors);
         let (reply, answer) = mpsc::channel();
         let gone = |_| io::Error::other("the thread that starts processes has ended");
+
         let child = self
             .requests
             .send(SpawnRequest { command, reply })
@@ -80,6 +81,7 @@ impl ProcessSpawner {
                 package: "util-linux",
                 source,
             })?;
+
         Ok(Process {
             name: name.to_owned(),
             pid: child.id(),

@@ -169,6 +169,7 @@ impl LabRequests for Connection {
                 .with_records(Some(encode_batch(value)?));
             by_topic.entry(topic).or_default().push(data);
         }
+
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
             TopicProduceData::default()
                 .with_name(topic_name(topic))
@@ -178,6 +179,7 @@ impl LabRequests for Connection {
             Acks::Leader => 1,
             Acks::All => -1,
         };
+
         let request = ProduceRequest::default()
             .with_acks(acks)
             .with_timeout_ms(millis(wait))
@@ -203,6 +205,7 @@ impl LabRequests for Connection {
                     .with_topic_id(from.topic_id)
                     .with_partitions(vec![partition]),
             ]);
+
         self.call(Api::Fetch, &request, decode_fetch, within).await
     }
 
@@ -239,6 +242,7 @@ impl LabRequests for Connection {
                 ])
             }
         };
+
         let first_error = |reader: &mut Reader, version| {
             let response: AlterUserScramCredentialsResponse = decode(reader, version)?;
             let error = response
@@ -275,6 +279,7 @@ impl LabRequests for Connection {
                 .find_map(|result| ResponseError::try_from_code(result.error_code));
             Ok(Decoded::of(response.throttle_time_ms, error))
         };
+
         self.call(Api::DeleteTopics, &request, first_error, within)
             .await
     }
@@ -299,6 +304,7 @@ impl LabRequests for Connection {
                 ..Decoded::of(response.throttle_time_ms, ())
             })
         };
+
         self.call(Api::BrokerHeartbeat, &request, only_error, within)
             .await
     }
@@ -329,6 +335,7 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
             ..Decoded::of(response.throttle_time_ms, Fetched::default())
         });
     }
+
     let partition = response
         .responses
         .into_iter()
@@ -336,6 +343,7 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
         .next();
     let partition =
         partition.ok_or_else(|| reader.malformed("the partition is missing in the answer"))?;
+
     // Kafka sends -1 for an offset that does not exist.
     let fetched = Fetched {
         error: ResponseError::try_from_code(partition.error_code),
@@ -345,6 +353,7 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
         snapshot: Some(partition.snapshot_id).filter(|snapshot| snapshot.end_offset >= 0),
         batches: decode_batches(partition.records.unwrap_or_default())?,
     };
+
     Ok(Decoded::of(response.throttle_time_ms, fetched))
 }
 
@@ -364,6 +373,7 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
         value: Some(value.clone()),
         headers: Default::default(),
     };
+
     let api = Api::Produce;
     let mut batch = BytesMut::new();
     RecordBatchEncoder::encode(
@@ -379,6 +389,7 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
         version: api.versions().max,
         what: error.to_string(),
     })?;
+
     Ok(batch.freeze())
 }
 
@@ -398,6 +409,7 @@ fn decode_batches(mut bytes: Bytes) -> Result<Vec<Batch>, Malformed> {
         let next_offset = last.offset + 1;
         let leader_epoch = first.partition_leader_epoch;
         let control = first.control;
+
         batches.push(Batch {
             base_offset,
             next_offset,
@@ -406,6 +418,7 @@ fn decode_batches(mut bytes: Bytes) -> Result<Vec<Batch>, Malformed> {
             records,
         });
     }
+
     Ok(batches)
 }
 
@@ -435,6 +448,7 @@ mod tests {
             read[0].records[0].value.as_deref(),
             Some(b"a value".as_slice())
         );
+
         for missing in 1..batch.len() {
             let read = decode_batches(two.slice(..two.len() - missing)).unwrap();
             assert_eq!(read.len(), 1, "the last {missing} bytes are missing");

@@ -49,6 +49,7 @@ impl ReservedPort {
                 Err(error) => last = Some(error),
             }
         }
+
         Err(last.unwrap_or_else(|| LabError::Usage("no port was tried".to_owned())))
     }
 

@@ -45,6 +45,7 @@ impl Secrets {
             folder,
             authority: Issuer::new(params, key),
         };
+
         secrets.write("ca.crt", &certificate.pem())?;
         let (certificate, key) = secrets.issue(
             "kafka",
@@ -124,6 +125,7 @@ pub(crate) fn listener_settings(
     if login == Login::None {
         return Vec::new();
     }
+
     let security = "org.apache.kafka.common.security";
     let mut settings = vec![
         "ssl.keystore.type=PEM".to_owned(),
@@ -137,6 +139,7 @@ pub(crate) fn listener_settings(
             secrets.path("ca.crt").display()
         ),
     ];
+
     if login == Login::Certificate {
         settings.push("ssl.client.auth=required".to_owned());
     } else {
@@ -148,6 +151,7 @@ pub(crate) fn listener_settings(
                 "{mechanism}.sasl.jaas.config={security}.scram.ScramLoginModule required;"
             ));
         }
+
         // The broker accepts tokens without a signature, and needs one itself to start.
         settings.push(format!(
             "oauthbearer.sasl.jaas.config={security}.oauthbearer.OAuthBearerLoginModule required \
@@ -159,6 +163,7 @@ pub(crate) fn listener_settings(
              user_{USER}=\"{password}\";"
         ));
     }
+
     settings
         .into_iter()
         .map(|setting| format!("listener.name.{listener}.{setting}"))
@@ -190,5 +195,6 @@ pub(crate) fn tanist_settings(secrets: &Secrets, login: Login, token_url: Option
             }
         }
     }
+
     text
 }

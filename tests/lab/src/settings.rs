@@ -75,6 +75,7 @@ pub(crate) fn properties(
         .iter()
         .map(|folder| folder.display().to_string())
         .collect();
+
     let mut lines = vec![
         format!("process.roles={role}"),
         format!("node.id={id}"),
@@ -88,10 +89,12 @@ pub(crate) fn properties(
         ),
         format!("log.dirs={}", log_directories.join(",")),
     ];
+
     if role.is_broker() {
         lines.push(format!("inter.broker.listener.name={REPLICATION_LISTENER}"));
         lines.push(format!("broker.rack={}", rack(BrokerId(id))));
     }
+
     let copies = options.brokers.min(3);
     // The benchmarks use two of three. A smaller cluster has fewer replicas.
     let in_sync = (copies + 1) / 2;
@@ -100,10 +103,12 @@ pub(crate) fn properties(
     for internal in ["offsets.topic", "transaction.state.log"] {
         lines.push(format!("{internal}.replication.factor={copies}"));
     }
+
     lines.push(format!("transaction.state.log.min.isr={in_sync}"));
     if options.authorization == Authorization::Acls {
         lines.extend(ACL_SETTINGS.map(str::to_owned));
     }
+
     if role.is_broker() {
         for node in TANIST_NODES {
             lines.extend(secrets::listener_settings(
@@ -113,10 +118,12 @@ pub(crate) fn properties(
             ));
         }
     }
+
     lines.extend(SMALL_MACHINE_SETTINGS.map(str::to_owned));
     if options.timeouts == KafkaTimeouts::Tuned {
         lines.extend(TUNED_TIMEOUTS.map(str::to_owned));
     }
+
     lines.extend(options.settings.iter().cloned());
     lines.push(String::new());
     lines.join("\n")
@@ -171,6 +178,7 @@ fn security_protocols(options: &ClusterOptions) -> String {
         .iter()
         .map(|name| format!("{name}:PLAINTEXT"))
         .collect();
+
     for node in TANIST_NODES {
         let protocol = secrets::protocol(options.login(node));
         protocols.push(format!(
@@ -178,6 +186,7 @@ fn security_protocols(options: &ClusterOptions) -> String {
             client_listener_name(Listener::Tanist(node))
         ));
     }
+
     protocols.join(",")
 }
 
@@ -193,6 +202,7 @@ fn listeners(links: &Links, id: i32) -> Vec<(String, String)> {
     let routes = [(REPLICATION_LISTENER.to_owned(), Route::Replication(broker))]
         .into_iter()
         .chain(clients);
+
     // A node that is only a controller has none of these routes.
     let of_broker = routes.filter_map(|(name, route)| {
         Some((
@@ -211,6 +221,7 @@ fn listeners(links: &Links, id: i32) -> Vec<(String, String)> {
             );
             (listener.clone(), listener)
         });
+
     of_broker.chain(of_controller).collect()
 }
 
@@ -230,6 +241,7 @@ pub(crate) fn hosts(options: &ClusterOptions, id: i32) -> String {
             };
             format!("{address} {}\n", controller_name(*controller))
         });
+
     ["127.0.0.1 localhost\n".to_owned()]
         .into_iter()
         .chain(lines)

@@ -147,6 +147,7 @@ impl Trio {
                 links.push((from, *to, Link::open(&Handle::current(), port.address())?));
             }
         }
+
         create_certificates(folder, &options.program)?;
         let mut nodes = Vec::new();
         for (id, port) in NODE_IDS.iter().zip(ports) {
@@ -163,10 +164,12 @@ impl Trio {
                 port,
                 http_port,
             };
+
             let text = settings(&node, &links, cluster, &options);
             fs::write(&node.config, text).map_err(LabError::file("write", &node.config))?;
             nodes.push(node);
         }
+
         Ok(Self {
             options,
             nodes,
@@ -212,6 +215,7 @@ impl Trio {
             &config,
         ]
         .map(str::to_owned);
+
         let process =
             self.spawner
                 .spawn(&format!("tanist n{id}"), &program, &node.folder.join("log"))?;
@@ -278,6 +282,7 @@ impl Trio {
             command: format!("tanist {text}"),
             output,
         };
+
         let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
         let ended = ended.map_err(|_| failed(format!("no answer within {COMMAND_TIMEOUT:?}")))?;
         let ended = ended.map_err(|error| failed(error.to_string()))?;
@@ -311,9 +316,11 @@ impl Trio {
                 Some(IncidentState::PendingApproval(plan)) => Some(plan),
                 _ => None,
             });
+
         let Some(plan) = pending else {
             return Ok(false);
         };
+
         Ok(self
             .run_command(NODE_IDS[0], &["approve", &plan.short()])
             .await?
@@ -329,17 +336,20 @@ impl Trio {
             for id in self.running_nodes() {
                 leaders.push(self.status(id).await.and_then(|status| leader_of(&status)));
             }
+
             if let Some(Some(first)) = leaders.first().copied()
                 && leaders.iter().all(|leader| *leader == Some(first))
             {
                 return Ok(first);
             }
+
             if clock::now() >= deadline {
                 return Err(LabError::Command {
                     command: "wait for a leader of the trio".to_owned(),
                     output: self.log_tails(),
                 });
             }
+
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -373,6 +383,7 @@ impl Trio {
                     .iter()
                     .any(|missing| matches!(missing, MissingData::LogEnds(_)))
         };
+
         let wait = Wait::begin(
             "the trio to reach every broker, with no open incident",
             within,
@@ -380,6 +391,7 @@ impl Trio {
         while !self.first_status().await.is_some_and(is_ready) {
             wait.pause(READY_POLL_INTERVAL, || self.log_tails()).await?;
         }
+
         Ok(())
     }
 
@@ -435,6 +447,7 @@ fn create_certificates(folder: &Path, program: &Path) -> Result<(), LabError> {
         command: "tanist node certificates".to_owned(),
         output,
     };
+
     let output = command
         .output()
         .map_err(|error| failed(error.to_string()))?;
@@ -469,6 +482,7 @@ fn settings(
             .collect::<Vec<_>>()
             .join(",")
     };
+
     let mut text = format!(
         "node.id = {id}\nnode.data_dir = {:?}\nnode.listen = \"{}\"\n",
         folder.join("data"),
@@ -482,9 +496,11 @@ fn settings(
     ] {
         let _ = writeln!(text, "node.tls.{name} = {:?}", certificates.join(file));
     }
+
     if let Some(cluster) = &options.cluster_id {
         let _ = writeln!(text, "node.cluster = {cluster:?}");
     }
+
     let listener = Listener::Tanist(NodeId(id.into()));
     let _ = writeln!(
         text,
@@ -498,6 +514,7 @@ fn settings(
         login,
         token_url,
     ));
+
     let _ = writeln!(
         text,
         "http.listen = \"{}\"\napi.socket = {:?}",
@@ -507,6 +524,7 @@ fn settings(
     for line in &options.settings {
         let _ = writeln!(text, "{line}");
     }
+
     text.push_str("peers = [\n");
     for peer in NODE_IDS {
         let address = links
@@ -515,6 +533,7 @@ fn settings(
             .map_or(port.address(), |(_, _, link)| link.address());
         let _ = writeln!(text, "    {{ id = {peer}, address = \"{address}\" }},");
     }
+
     text.push_str("]\n");
     text
 }

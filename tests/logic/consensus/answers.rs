@@ -41,12 +41,14 @@ fn answer(single: &mut SinglePeer, input: Input) -> Result<(RaftIndex, Term), Dr
         {
             return Some(Ok((*index, *term)));
         }
+
         if let Output::Dropped { token: TOKEN, why } = output {
             Some(Err(*why))
         } else {
             None
         }
     });
+
     let answers: Vec<_> = answers.collect();
     assert_eq!(answers.len(), 1, "one answer: {:?}", single.outputs);
     answers[0]
@@ -108,6 +110,7 @@ fn follower_refuses_proposals_and_names_the_leader() {
         answer(&mut single, learner),
         Err(DropReason::NotLeader(Some(NodeId(2))))
     );
+
     single.outputs.clear();
     single.input(Input::TransferLeadership { to: NodeId(1) });
     assert!(
@@ -169,6 +172,7 @@ fn leader_role_is_reported_after_its_first_entry() {
             .filter_map(role_of)
             .collect::<Vec<_>>()
     };
+
     assert!(roles(&single).contains(&RaftRole::Elected));
     assert!(!roles(&single).contains(&RaftRole::Leading));
     acknowledge(&mut single);
@@ -194,6 +198,7 @@ fn replaced_proposal_is_reported_as_superseded() {
         entries: vec![record(index.0, term.0 + 1)],
         ..message(1, term.0 + 1, index.0 - 1, term.0)
     };
+
     single.input(from_node_2(newer));
     let lost = Output::Dropped {
         token: TOKEN,
@@ -248,6 +253,7 @@ fn impossible_member_changes_are_refused() {
             "{request:?}"
         );
     }
+
     assert!(answer(&mut single, learner).is_ok());
     assert_eq!(
         answer(&mut single, change(MemberChange::AddLearner(NodeId(5)))),
@@ -259,6 +265,7 @@ fn impossible_member_changes_are_refused() {
         learner: NodeId(4),
         replaced: NodeId(3),
     });
+
     assert_eq!(
         answer(&mut single, replace),
         Err(DropReason::LearnerBehind),
@@ -277,6 +284,7 @@ fn inputs_wait_for_disk_and_excess_ones_are_dropped() {
         entries: vec![record(2, 2)],
         ..message(1, 2, 1, 1)
     };
+
     let outputs = peer.step(from_node_2(append));
     let token = outputs
         .iter()
@@ -288,6 +296,7 @@ fn inputs_wait_for_disk_and_excess_ones_are_dropped() {
             }
         })
         .unwrap();
+
     assert!(
         outputs.iter().filter_map(sent_message).next().is_none(),
         "a peer must sync before it acknowledges"
@@ -295,6 +304,7 @@ fn inputs_wait_for_disk_and_excess_ones_are_dropped() {
     for _ in 0..3 {
         assert_eq!(peer.step(Input::Tick), []);
     }
+
     assert_eq!(
         peer.step(proposal(b"x")),
         [Output::Dropped {
@@ -308,6 +318,7 @@ fn inputs_wait_for_disk_and_excess_ones_are_dropped() {
         .filter_map(sent_message)
         .next()
         .expect("an acknowledgement");
+
     assert_eq!((acknowledged.kind, acknowledged.index), (2, 2));
     assert_eq!(peer.status().queued_inputs, 0);
 }
@@ -323,6 +334,7 @@ fn only_newest_waiting_heartbeat_is_answered() {
         entries: vec![record(2, 2)],
         ..message(1, 2, 1, 1)
     };
+
     let outputs = peer.step(from_node_2(append));
     let token = outputs
         .iter()
@@ -334,6 +346,7 @@ fn only_newest_waiting_heartbeat_is_answered() {
             }
         })
         .unwrap();
+
     let heartbeat = i32::from(MessageKind::Heartbeat);
     for commit in [1, 1, 2] {
         assert_eq!(
@@ -345,6 +358,7 @@ fn only_newest_waiting_heartbeat_is_answered() {
         );
         assert_eq!(peer.status().queued_inputs, 1);
     }
+
     let mut single = SinglePeer {
         peer,
         outputs: Vec::new(),
@@ -360,6 +374,7 @@ fn only_newest_waiting_heartbeat_is_answered() {
             .count(),
         1
     );
+
     assert_eq!(
         single.peer.status().commit,
         RaftIndex(2),

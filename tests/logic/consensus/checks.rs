@@ -38,6 +38,7 @@ impl Machine {
                 head: [0; 32],
             };
         }
+
         let (number, head) = bytes.split_at(8);
         let machine = Self {
             applied: RaftIndex(u64::from_be_bytes(number.try_into().unwrap())),
@@ -47,6 +48,7 @@ impl Machine {
             machine.applied, applied,
             "the state must belong to the snapshot's index"
         );
+
         machine
     }
 
@@ -83,6 +85,7 @@ impl Checks {
             RaftRole::Follower | RaftRole::Candidate => return Ok(()),
             RaftRole::Elected | RaftRole::Leading => {}
         }
+
         let first = *self.leaders.entry(role.term).or_insert(node);
         if first != node {
             return Err(Violation(format!(
@@ -90,6 +93,7 @@ impl Checks {
                 role.term
             )));
         }
+
         let missing = self
             .committed
             .iter()
@@ -115,6 +119,7 @@ impl Checks {
             if record.index <= machine.applied {
                 return Err(Violation(format!("{node} outputs {} twice", record.index)));
             }
+
             let entry = (record.term, record.bytes.to_vec());
             let first = self
                 .committed
@@ -126,14 +131,17 @@ impl Checks {
                     record.index
                 )));
             }
+
             machine.apply(record.index, &record.bytes);
         }
+
         if committed.up_to < machine.applied {
             return Err(Violation(format!(
                 "{node} goes back from {} to {}",
                 machine.applied, committed.up_to
             )));
         }
+
         machine.applied = committed.up_to;
         self.state(node, machine)
     }
@@ -162,11 +170,13 @@ impl Checks {
         for (index, (_, bytes)) in &self.committed {
             expected.apply(*index, bytes);
         }
+
         if expected.head != machine.head {
             return Err(Violation(format!(
                 "the final state of {node} does not contain all committed records"
             )));
         }
+
         let is_committed = |token: &u64, index: &RaftIndex| {
             self.committed
                 .get(index)

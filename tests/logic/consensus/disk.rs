@@ -111,6 +111,7 @@ fn torn(write: Persist, chance: u64) -> Persist {
         compact_up_to,
         must_sync,
     } = write;
+
     let choices = u64::try_from(entries.len()).unwrap() + 1;
     entries.truncate(usize::try_from((chance >> 8) % choices).unwrap());
     Persist {

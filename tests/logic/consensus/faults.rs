@@ -30,6 +30,7 @@ impl World {
         if self.chaos == Chaos::None {
             return Ok(());
         }
+
         let pause = millis(100 + self.random.below(1_200));
         self.at(pause, Event::Fault);
         let node = self.any_node();
@@ -63,6 +64,7 @@ impl World {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -80,9 +82,11 @@ impl World {
             // The wiped node never returns.
             self.nodes.remove(&gone);
         }
+
         let Some(leader) = self.leading() else {
             return Ok(());
         };
+
         self.tokens += 1;
         let request = self
             .rejoin

@@ -33,6 +33,7 @@ fn entry(random: &mut Random, index: u64) -> LogEntry {
         ]),
         _ => Bytes::from_static(b"record"),
     };
+
     let index = if random.chance(900) {
         index
     } else {
@@ -61,6 +62,7 @@ fn any_message(random: &mut Random) -> RaftPeerMessage {
         learners_next: ids(random),
         auto_leave: random.chance(500),
     };
+
     let snapshot = Snapshot {
         index: number(random),
         term: number(random),
@@ -112,16 +114,19 @@ fn invalid_messages_never_cause_a_panic() {
             if random.chance(200) {
                 single.input(Input::Tick);
             }
+
             if single.rejected_count() > before {
                 refused += 1;
             } else {
                 accepted += 1;
             }
+
             if single.peer.status().fault.is_some() {
                 break;
             }
         }
     }
+
     assert!(
         refused > 1_000 && accepted > 1_000,
         "too few messages of one kind: {refused} refused, {accepted} accepted"
@@ -140,6 +145,7 @@ fn heartbeat_that_commits_lost_entries_stops_the_node() {
         single.outputs.contains(&Output::Faulted(fault)),
         "the fault must be an output"
     );
+
     let error = fault.to_string();
     assert!(
         error.contains("up to 40") && error.contains("only 9") && error.contains("rejoin"),

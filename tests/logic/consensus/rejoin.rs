@@ -25,6 +25,7 @@ impl Rejoin {
         let Self::Wanted { gone, new } = *self else {
             return None;
         };
+
         if members.voters.contains(&new) && members.voters_outgoing.is_empty() {
             assert!(
                 !members.all().contains(&gone),
@@ -33,6 +34,7 @@ impl Rejoin {
             *self = Self::Done;
             return None;
         }
+
         let voters = members
             .voters
             .iter()

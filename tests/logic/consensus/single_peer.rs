@@ -61,6 +61,7 @@ pub(crate) fn follower() -> SinglePeer {
         RaftIndex(5),
         "the follower must accept the entries"
     );
+
     single
 }
 
@@ -82,12 +83,14 @@ pub(crate) fn leader() -> SinglePeer {
             single.input(from_node_2(granted));
         }
     }
+
     for token in 0..5 {
         single.input(Input::Propose(RaftProposal {
             token,
             bytes: Bytes::from_static(b"record"),
         }));
     }
+
     single
 }
 

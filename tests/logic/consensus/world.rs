@@ -100,10 +100,12 @@ impl World {
             rejoin: Rejoin::NotNeeded,
             snapshots_installed_by_leader: 0,
         };
+
         let trio = [NodeId(1), NodeId(2), NodeId(3)];
         for id in trio {
             world.add(id, RecoveredState::bootstrap(Members::voters(trio)));
         }
+
         world.at(millis(1), Event::Client);
         if chaos != Chaos::None {
             world.at(millis(500), Event::Fault);
@@ -111,6 +113,7 @@ impl World {
         if chaos == Chaos::FullWithWipe {
             world.at(millis(4_000), Event::Operator);
         }
+
         world
     }
 
@@ -149,6 +152,7 @@ impl World {
         for id in down {
             self.start(id)?;
         }
+
         for _ in 0..60 {
             self.run_for(millis(500))?;
             if self.agreed() {
@@ -158,6 +162,7 @@ impl World {
                     .try_for_each(|id| self.checks.complete(id, &self.nodes[&id].machine));
             }
         }
+
         let states: Vec<_> = self
             .nodes
             .values()
@@ -296,11 +301,13 @@ impl World {
             snapshot_each_entries: 15,
             ..PeerOptions::new(id, seed)
         };
+
         let tick = options.tick;
         let first_tick = millis(self.random.below(50));
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
+
         node.machine = Machine::default();
         let (peer, outputs) = Peer::start(options, node.disk.read_back())
             .map_err(|error| Violation(format!("{id} does not start: {error}")))?;
@@ -314,6 +321,7 @@ impl World {
                 incarnation,
             },
         );
+
         self.carry_out(id, outputs)
     }
 
@@ -359,6 +367,7 @@ impl World {
             }
             Event::Operator => self.operator()?,
         }
+
         Ok(())
     }
 
@@ -464,6 +473,7 @@ impl World {
                 )));
             }
         }
+
         Ok(())
     }
 
@@ -472,6 +482,7 @@ impl World {
         if self.cut.contains(&(from, to)) || (faulty && self.random.chance(30)) {
             return;
         }
+
         let copies = if faulty && self.random.chance(20) {
             2
         } else {

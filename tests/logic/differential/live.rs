@@ -33,6 +33,7 @@ async fn real_kafka_matches_recording() {
     assert!(cells.len() >= 8, "{cells:?}");
     let recording = recording_of(KAFKA);
     let mut found = Vec::new();
+
     for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches)
         .await
         .unwrap()
@@ -44,5 +45,6 @@ async fn real_kafka_matches_recording() {
                 .map(|difference| (0, difference)),
         );
     }
+
     assert!(found.is_empty(), "{}", report(KAFKA, &found));
 }

@@ -100,6 +100,7 @@ impl ModelRunner {
             ClusterKind::Stock => (usual, Settings::stock(version)),
             ClusterKind::Combined => (usual.with_combined_nodes(), Settings::stock(version)),
         };
+
         spec.settings = settings;
         let mut runner = Self {
             kafka: Kafka::new(&spec, seed),
@@ -117,6 +118,7 @@ impl ModelRunner {
             brokers: BTreeMap::new(),
             registration_changes: BTreeMap::new(),
         };
+
         // Let each seed start at another point of the brokers' heartbeat intervals.
         runner.pass(WARM_UP + Duration::from_millis(seed * 137 % 2_000));
         runner
@@ -197,6 +199,7 @@ impl ModelRunner {
                     epoch: None,
                 },
             };
+
             if let Some(epoch) = now.epoch {
                 self.broker_epochs.insert(id, epoch);
             }
@@ -204,6 +207,7 @@ impl ModelRunner {
                 self.registration_changes.entry(id).or_default().push(now);
             }
         }
+
         for (cell, id) in &self.ids {
             let now = match truth.partition(*id) {
                 Some(one) => ObservedPartition::Exists(PartitionMetadata {
@@ -216,6 +220,7 @@ impl ModelRunner {
                 }),
                 None => ObservedPartition::Deleted,
             };
+
             if self.last.get(cell) != Some(&now) {
                 self.last.insert(*cell, now.clone());
                 self.partition_changes.entry(*cell).or_default().push(now);
@@ -290,6 +295,7 @@ impl ModelRunner {
                 )
             })
             .collect();
+
         for (cell, answer) in self.gather(requests) {
             assert!(
                 matches!(answer, Ok(Answer::Produced { .. })),
@@ -359,6 +365,7 @@ impl ModelRunner {
                 until: self.now.plus(timeout),
             });
         }
+
         let mut answers = Vec::new();
         while !pending_calls.is_empty() {
             self.received.extend(self.kafka.take_deliveries());
@@ -373,6 +380,7 @@ impl ModelRunner {
                     .min()
                     .filter(|at| *at <= pending.until)
             };
+
             let next = pending_calls
                 .iter()
                 .enumerate()
@@ -381,11 +389,13 @@ impl ModelRunner {
                 .min_by_key(|(arrived, until, index)| (arrived.unwrap_or(*until), *index))
                 .unwrap();
             let at = arrived.unwrap_or(until);
+
             // An earlier event may lead to an earlier answer.
             if let Some(due) = self.kafka.next_due().filter(|due| *due < at) {
                 self.pass_to(due);
                 continue;
             }
+
             self.pass_to(at);
             let pending = pending_calls.remove(index);
             let answer = if arrived.is_some() {
@@ -398,6 +408,7 @@ impl ModelRunner {
                 .retain(|delivery| delivery.connection != pending.connection);
             answers.push((pending.key, answer));
         }
+
         answers
     }
 
@@ -489,12 +500,14 @@ impl ModelRunner {
                 }
             }
         };
+
         let by_name = matches!(request, ClusterRequest::DeleteTopic(_));
         let answer = answer_text(self.ask_controller(request));
         // The lab deletes topics by name, so real Kafka returns another error for an unknown topic.
         if by_name && answer == ResponseError::UnknownTopicId.to_string() {
             return ResponseError::UnknownTopicOrPartition.to_string();
         }
+
         answer
     }
 
@@ -505,12 +518,14 @@ impl ModelRunner {
             self.pass(timeout);
             return DurationClass::from_span(timeout);
         }
+
         while !self.holds(until) {
             if end <= self.now {
                 return DurationClass::Never;
             }
             self.pass(POLL_INTERVAL);
         }
+
         DurationClass::from_span(self.now.since(began))
     }
 
@@ -572,6 +587,7 @@ impl ModelRunner {
                 .entry(*id)
                 .or_insert_with(|| vec![*registered]);
         }
+
         let mut reading = Reading {
             registrations,
             ..Reading::default()
@@ -586,6 +602,7 @@ impl ModelRunner {
                 },
             );
         }
+
         reading
     }
 
@@ -617,6 +634,7 @@ impl ModelRunner {
                 ANSWER_TIMEOUT,
             ));
         }
+
         for cell in self.cells.clone() {
             for broker in write_to {
                 for acks in [Acks::Leader, Acks::All] {
@@ -626,6 +644,7 @@ impl ModelRunner {
                 }
             }
         }
+
         for (key, answer) in as_one_request(self.gather(requests)) {
             match key {
                 ProbeKey::View(broker) => self.view(broker, answer, reading),
@@ -639,6 +658,7 @@ impl ModelRunner {
                 }
             }
         }
+
         reading.metadata_lag = self.sample_metadata_lag();
         self.pass(REPLICATION_WAIT);
         let partitions: Vec<PartitionId> = self.cells.iter().map(|cell| self.id(*cell)).collect();
@@ -650,6 +670,7 @@ impl ModelRunner {
                 ANSWER_TIMEOUT,
             )
         });
+
         for (broker, answer) in self.gather(ends.to_vec()) {
             for cell in self.cells.clone() {
                 let end = end(&answer, self.id(cell));
@@ -674,6 +695,7 @@ impl ModelRunner {
             .as_ref()
             .map(|seen_topology| listed(seen_topology))
             .map_err(Clone::clone);
+
         reading.listed_brokers.insert(broker, listed);
         for cell in &self.cells {
             let view = topology
@@ -702,6 +724,7 @@ impl ModelRunner {
             else {
                 continue;
             };
+
             // Combined nodes are listed as voters. The active controller is not listed and is
             // always at the end of the log.
             let voters = quorum
@@ -712,6 +735,7 @@ impl ModelRunner {
                 .observers
                 .into_iter()
                 .map(|(id, position)| (id, position.log_end));
+
             for (id, at) in observers
                 .chain(voters)
                 .chain([(BrokerId(quorum.leader.0), quorum.log_end)])
@@ -726,6 +750,7 @@ impl ModelRunner {
                 }
             }
         }
+
         best
     }
 }
@@ -744,6 +769,7 @@ fn as_one_request(
         })
         .collect();
     let held = |what: &ProbeKey| matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)));
+
     answers
         .into_iter()
         .map(|(what, answer)| {

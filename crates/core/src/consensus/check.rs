@@ -64,14 +64,17 @@ pub(super) fn check(
             named: NodeId(message.from),
         });
     }
+
     if message.to != raft.id || message.from == raft.id {
         return Err(Rejected::Addressee {
             named: NodeId(message.to),
         });
     }
+
     if message.term == 0 {
         return Err(Rejected::NoTerm);
     }
+
     check_numbers(message)?;
     let kind = MessageKind::try_from(message.kind).map_err(|_| Rejected::Kind)?;
     if kind != MessageKind::Append && !message.entries.is_empty() {
@@ -80,6 +83,7 @@ pub(super) fn check(
     if (kind == MessageKind::Snapshot) != message.snapshot.is_some() {
         return Err(Rejected::Snapshot);
     }
+
     match kind {
         MessageKind::Unspecified => Err(Rejected::Kind),
         MessageKind::Append => check_entries(message),
@@ -121,11 +125,13 @@ fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
     if message.entries.len() > ENTRIES_MAX || message.log_term > message.term {
         return Err(Rejected::Entries);
     }
+
     // The log begins at index 1. raft-rs takes term 0 as a match for any index that its log does
     // not have.
     if message.index == 0 || message.log_term == 0 {
         return Err(Rejected::Entries);
     }
+
     let mut index = message.index;
     let mut term = message.log_term;
     for entry in &message.entries {
@@ -139,6 +145,7 @@ fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
         }
         term = entry.term;
     }
+
     Ok(())
 }
 
@@ -197,6 +204,7 @@ fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
         .into_iter()
         .sum()
     });
+
     let distinct_ids = members.voters.len()
         + members.learners.len()
         + members.voters_outgoing.len()
@@ -208,6 +216,7 @@ fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
         // The conversion into sets would hide a node that is named twice.
         && ids_in_message == distinct_ids
         && members.check().is_ok();
+
     if valid {
         Ok(())
     } else {

@@ -51,6 +51,7 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
     if message.transfer {
         converted.context = Bytes::from_static(raft::CAMPAIGN_TRANSFER);
     }
+
     let entries: Option<Vec<_>> = message
         .entries
         .into_iter()
@@ -60,6 +61,7 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
     if let Some(snapshot) = message.snapshot {
         converted.set_snapshot(snapshot_to_raft(&snapshot_from_wire(snapshot)));
     }
+
     Some(converted)
 }
 

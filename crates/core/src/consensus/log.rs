@@ -102,12 +102,14 @@ impl MemLog {
             }
             kept = kept.saturating_add(1);
         }
+
         for removed in self.entries.drain(..covered.minus(kept)) {
             self.compacted_to = LogPosition {
                 index: RaftIndex(removed.index),
                 term: Term(removed.term),
             };
         }
+
         self.snapshot = snapshot;
     }
 
@@ -162,6 +164,7 @@ impl Storage for MemLog {
         if high > self.newest_index().saturating_add(1) || low > high {
             return Err(StorageError::Unavailable.into());
         }
+
         let offset = |index: u64| usize::try_from(index.minus(self.first())).unwrap_or(usize::MAX);
         let mut entries: Vec<Entry> = self
             .entries
@@ -292,6 +295,7 @@ mod tests {
                 .index,
             30
         );
+
         assert_eq!(
             log.snapshot(31, 2),
             Err(StorageError::SnapshotTemporarilyUnavailable.into())

@@ -68,18 +68,22 @@ impl Members {
         if self.voters.is_empty() {
             return Err("there are no voters");
         }
+
         let voting = |id: &NodeId| self.voters.contains(id) || self.voters_outgoing.contains(id);
         if self.learners.iter().any(voting) {
             return Err("a learner is also a voter");
         }
+
         if !self.learners_next.is_subset(&self.voters_outgoing)
             || !self.learners_next.is_disjoint(&self.voters)
         {
             return Err("a future learner is not an outgoing voter");
         }
+
         if self.voters_outgoing.is_empty() && self.auto_leave {
             return Err("auto_leave is set without a change in progress");
         }
+
         Ok(())
     }
 }
@@ -109,6 +113,7 @@ pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<Membe
     if let Some(unwanted) = present.learners.difference(wanted).next() {
         return Some(MemberChange::Remove(*unwanted));
     }
+
     let replaced = *present.voters.difference(wanted).next()?;
     if let Some(learner) = present.learners.first() {
         return Some(MemberChange::Replace {
@@ -116,6 +121,7 @@ pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<Membe
             replaced,
         });
     }
+
     wanted
         .difference(&present.voters)
         .next()
@@ -131,6 +137,7 @@ pub(super) fn plan_change(
     if raft.has_pending_conf() || !members.voters_outgoing.is_empty() {
         return Err(DropReason::ChangePending);
     }
+
     let singles = match change {
         MemberChange::AddLearner(node) => {
             if node == NodeId(0)
@@ -146,16 +153,19 @@ pub(super) fn plan_change(
             if !members.learners.contains(&learner) || !members.voters.contains(&replaced) {
                 return Err(DropReason::ImpossibleChange);
             }
+
             let matched = raft
                 .prs()
                 .get(learner.0)
                 .map_or(0, |progress| progress.matched);
+
             // 0 means that the learner has not received its first snapshot yet.
             if matched == 0
                 || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index()
             {
                 return Err(DropReason::LearnerBehind);
             }
+
             vec![
                 (SingleKind::AddVoter, learner),
                 (SingleKind::Remove, replaced),
@@ -170,6 +180,7 @@ pub(super) fn plan_change(
             vec![(SingleKind::Remove, node)]
         }
     };
+
     Ok(encode(&singles))
 }
 
@@ -203,6 +214,7 @@ pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
     if changes.changes.len() > MEMBERS_MAX {
         return None;
     }
+
     let mut decoded = eraftpb::ConfChangeV2::default();
     decoded.set_transition(match Transition::try_from(changes.transition).ok()? {
         Transition::Auto => eraftpb::ConfChangeTransition::Auto,
@@ -213,6 +225,7 @@ pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
         if change.node_id == 0 {
             return None;
         }
+
         let mut single = eraftpb::ConfChangeSingle {
             node_id: change.node_id,
             ..eraftpb::ConfChangeSingle::default()
@@ -222,8 +235,10 @@ pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
             SingleKind::Remove => eraftpb::ConfChangeType::RemoveNode,
             SingleKind::AddLearner => eraftpb::ConfChangeType::AddLearnerNode,
         });
+
         decoded.mut_changes().push(single);
     }
+
     Some(decoded)
 }
 
@@ -246,6 +261,7 @@ mod tests {
             auto_leave: true,
             ..Members::default()
         };
+
         assert_eq!(replacing.check(), Ok(()));
         for (members, error) in [
             (Members::default(), "there are no voters"),
@@ -299,6 +315,7 @@ mod tests {
             learners: set(learners),
             ..trio.clone()
         };
+
         let joint = Members {
             voters_outgoing: set(&[1, 2, 3]),
             auto_leave: true,
@@ -308,6 +325,7 @@ mod tests {
             learner: n4,
             replaced: n3,
         };
+
         for (present, wanted, expected) in [
             (trio.clone(), set(&[1, 2, 3]), None),
             (
@@ -347,6 +365,7 @@ mod tests {
             .iter()
             .map(|c| (c.get_change_type(), c.node_id))
             .collect();
+
         assert_eq!(
             read,
             [

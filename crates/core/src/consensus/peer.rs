@@ -83,6 +83,7 @@ impl Peer {
             compacted_to,
             entries,
         } = recovered;
+
         let applied = snapshot.index;
         // Entries of an unspecified kind have been refused above, so none is left out here.
         let entries = entries
@@ -99,6 +100,7 @@ impl Peer {
             options.election_ticks,
             options.election_ticks.saturating_mul(2),
         );
+
         let mut peer = Self {
             options,
             raw,
@@ -116,12 +118,14 @@ impl Peer {
             compaction_requested: compacted_to.index,
             fault: None,
         };
+
         if RaftIndex(0) < applied {
             peer.outputs.push(Output::InstallSnapshot {
                 index: applied,
                 state: snapshot.state,
             });
         }
+
         peer.outputs.push(Output::MembersChanged(snapshot.members));
         let outputs = peer.run();
         Ok((peer, outputs))
@@ -194,6 +198,7 @@ impl Peer {
                 break;
             }
         }
+
         std::mem::take(&mut self.outputs)
     }
 
@@ -204,10 +209,12 @@ impl Peer {
             self.inbox
                 .retain(|queued| heartbeat_from(queued) != Some(newest));
         }
+
         if self.inbox.len() < self.options.queue_inputs_max {
             self.inbox.push_back(input);
             return;
         }
+
         // Raft tolerates lost messages and ticks, but a proposal must always get an answer.
         match input {
             Input::Propose(RaftProposal { token, .. }) | Input::ChangeMembers { token, .. } => {
@@ -289,6 +296,7 @@ impl Peer {
             }
             return;
         }
+
         let result = convert::message_to_raft(message).map(|message| self.raw.step(message));
         match result {
             None => self.outputs.push(Output::Rejected {
@@ -391,6 +399,7 @@ impl Peer {
             StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate,
             StateRole::Follower => RaftRole::Follower,
         };
+
         let leadership = Leadership {
             term: Term(raft.term),
             leader: convert::node_from_raft(raft.leader_id),

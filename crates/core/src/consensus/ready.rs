@@ -36,6 +36,7 @@ impl Peer {
         let messages = ready.take_messages();
         self.send(messages);
         let mut committed = ready.take_committed_entries();
+
         // raft-rs updates its progress table when a write is reported. Apply member changes only
         // after that.
         let first_change = committed
@@ -55,6 +56,7 @@ impl Peer {
         if let Some(state) = hard_state {
             self.raw.mut_store().set_hard_state(state);
         }
+
         self.raw.mut_store().append(&entries);
 
         let must_sync = ready.must_sync();
@@ -66,10 +68,12 @@ impl Peer {
             committed: after_write,
             installed: installed.clone(),
         };
+
         if nothing_to_write {
             self.finish_ready(batch);
             return;
         }
+
         let entries = entries.iter().map(convert::entry_from_raft).collect();
         let snapshot = installed.map(SnapshotWrite::Received);
         self.begin_write(
@@ -114,6 +118,7 @@ impl Peer {
         if let Some(snapshot) = installed {
             self.install(snapshot);
         }
+
         let mut light_ready = self.raw.advance_append(ready);
         self.send(light_ready.take_messages());
         committed.extend(light_ready.take_committed_entries());
@@ -131,6 +136,7 @@ impl Peer {
                 why: DropReason::OutcomeUnknown,
             });
         }
+
         self.outputs.push(Output::InstallSnapshot {
             index: snapshot.index,
             state: snapshot.state,
@@ -142,6 +148,7 @@ impl Peer {
         let Some(up_to) = entries.last().map(|entry| RaftIndex(entry.index)) else {
             return;
         };
+
         let mut records = Vec::new();
         let mut changed = false;
         for entry in &entries {
@@ -159,6 +166,7 @@ impl Peer {
                     why: DropReason::Superseded,
                 });
             }
+
             let entry = convert::entry_from_raft(entry);
             match entry.kind {
                 EntryKind::Record if entry.bytes.is_empty() => {}
@@ -167,6 +175,7 @@ impl Peer {
                 EntryKind::Unspecified => {}
             }
         }
+
         self.applied = up_to;
         self.outputs
             .push(Output::Committed(CommittedEntries { records, up_to }));
@@ -174,6 +183,7 @@ impl Peer {
             let members = convert::members_from_raft(&self.raw.raft.prs().conf().to_conf_state());
             self.outputs.push(Output::MembersChanged(members));
         }
+
         let grown = self.options.snapshot_each_entries <= self.log_growth.entries
             || self.options.snapshot_each_bytes <= self.log_growth.bytes;
         if grown {
@@ -190,6 +200,7 @@ impl Peer {
         let Ok(state) = self.raw.apply_conf_change(&change) else {
             return false;
         };
+
         self.members_since
             .insert(index, convert::members_from_raft(&state));
         let raft = &mut self.raw.raft;
@@ -199,6 +210,7 @@ impl Peer {
             let term = raft.term;
             raft.become_follower(term, raft::INVALID_ID);
         }
+
         true
     }
 }

@@ -30,6 +30,7 @@ impl Peer {
             });
             return;
         }
+
         // Ignore a state that is older than the newest snapshot, or newer than the last applied
         // entry.
         let Some(term) = self
@@ -40,6 +41,7 @@ impl Peer {
         else {
             return;
         };
+
         let members = self
             .members_since
             .range(..=index)
@@ -51,6 +53,7 @@ impl Peer {
             members: members.clone(),
             state,
         };
+
         self.members_since.retain(|since, _| index < *since);
         self.log_growth = LogGrowth {
             entries: self.applied.0.minus(index.0),
@@ -59,6 +62,7 @@ impl Peer {
         self.raw
             .mut_store()
             .set_snapshot(snapshot.clone(), self.options.keep_bytes);
+
         // The snapshot proves that its index is committed, but the commit index on disk may be
         // older.
         let hard_state = Some(convert::hard_state_from_raft(&self.raw.raft.hard_state()));
@@ -85,6 +89,7 @@ impl Peer {
         if cut.0 < self.compaction_requested.0.saturating_add(step) {
             return;
         }
+
         self.compaction_requested = cut;
         self.begin_write(
             Persist {
@@ -121,6 +126,7 @@ impl Peer {
             .options
             .election_ticks
             .saturating_mul(SNAPSHOT_TIMEOUT_ELECTIONS);
+
         for node in receivers {
             let ticks = self.snapshots_in_flight.entry(node).or_insert(0);
             *ticks = ticks.saturating_add(1);

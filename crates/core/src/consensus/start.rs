@@ -94,21 +94,25 @@ impl PeerOptions {
         if self.id == NodeId(0) {
             return refuse("the node id is 0");
         }
+
         if self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
             return refuse(
                 "election_ticks must be greater than heartbeat_ticks, and heartbeat_ticks at \
                  least 1",
             );
         }
+
         if self.appends_in_flight_max == 0
             || self.queue_inputs_max == 0
             || self.record_bytes_max == 0
         {
             return refuse("a limit is 0");
         }
+
         if self.uncommitted_bytes_max < self.message_bytes_max {
             return refuse("uncommitted_bytes_max must not be less than message_bytes_max");
         }
+
         Ok(())
     }
 
@@ -163,6 +167,7 @@ impl RecoveredState {
         if let Some(state) = write.hard_state {
             self.hard_state = state;
         }
+
         match write.snapshot {
             Some(SnapshotWrite::Own(snapshot)) => self.snapshot = snapshot,
             Some(SnapshotWrite::Received(snapshot)) => {
@@ -175,6 +180,7 @@ impl RecoveredState {
             }
             None => {}
         }
+
         if let Some(first) = write.entries.first() {
             while self
                 .entries
@@ -185,6 +191,7 @@ impl RecoveredState {
             }
             self.entries.extend(write.entries);
         }
+
         if let Some(cut) = write.compact_up_to
             && let Some(entry) = self.entries.iter().find(|entry| entry.index == cut)
         {
@@ -253,9 +260,11 @@ impl RecoveredState {
         {
             return Err(StartError::NoSnapshot);
         }
+
         if !awaiting_admission {
             self.snapshot.members.check().map_err(StartError::Members)?;
         }
+
         self.check_entries()?;
         let last = self.last_index();
         let snapshot = &self.snapshot;
@@ -265,6 +274,7 @@ impl RecoveredState {
                 found: last.min(self.compacted_to.index),
             });
         }
+
         let entry = self
             .entries
             .iter()
@@ -277,12 +287,14 @@ impl RecoveredState {
                 snapshot: snapshot.term,
             });
         }
+
         if last < self.hard_state.commit {
             return Err(StartError::CommitBeyondLog {
                 commit: self.hard_state.commit,
                 last,
             });
         }
+
         Ok(())
     }
 
@@ -296,20 +308,24 @@ impl RecoveredState {
                     found: entry.index,
                 });
             }
+
             if entry.term < previous.term || entry.kind == EntryKind::Unspecified {
                 return Err(StartError::BadEntry(entry.index));
             }
+
             previous = LogPosition {
                 index: entry.index,
                 term: entry.term,
             };
         }
+
         if self.hard_state.term < previous.term {
             return Err(StartError::TermBehindLog {
                 term: self.hard_state.term,
                 log: previous.term,
             });
         }
+
         Ok(())
     }
 }
@@ -370,6 +386,7 @@ mod tests {
             vote: Some(NodeId(1)),
             commit: RaftIndex(4),
         };
+
         recovered
     }
 

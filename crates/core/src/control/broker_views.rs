@@ -31,6 +31,7 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
             };
             Some((*node, view))
         });
+
         let view = BrokerView {
             id,
             rack: registration.and_then(|registration| registration.rack.clone()),
@@ -43,11 +44,13 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
             failed_log_dirs: None,
             detection: None,
         };
+
         BrokerView {
             trouble: trouble(&view, snapshot),
             ..view
         }
     };
+
     ids.into_iter().map(view).collect()
 }
 
@@ -56,6 +59,7 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let lasts = outage
         .map(|outage| snapshot.taken_at.since(outage.failed_at))
         .unwrap_or_default();
+
     // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
     // off from the controllers, Kafka would have fenced it by now.
     let hangs = lasts > FENCED_WITHIN && broker.state == BrokerState::Active && broker.is_lagging();

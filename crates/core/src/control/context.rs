@@ -123,6 +123,7 @@ impl StepContext<'_> {
                 .collect();
             IsolationLimits { after, dispensable }
         });
+
         let constraints = ActiveConstraints {
             isolation,
             ..self
@@ -135,6 +136,7 @@ impl StepContext<'_> {
             .iter()
             .map(|(node, (at, report))| (*node, (*at, &report.report)))
             .collect();
+
         let inputs = SnapshotInputs {
             now: self.now.at,
             log_time: self.log_time,
@@ -144,6 +146,7 @@ impl StepContext<'_> {
             readings: self.observations.tracker.readings(),
             constraints: &constraints,
         };
+
         assemble(&inputs, &self.options.policy)
     }
 }

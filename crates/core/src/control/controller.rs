@@ -78,6 +78,7 @@ impl Controller {
             effects: Vec::new(),
             options,
         };
+
         controller.use_changed_settings();
         controller
     }
@@ -147,6 +148,7 @@ impl Controller {
         {
             leader.records.decode_intent();
         }
+
         std::mem::take(&mut self.effects)
     }
 
@@ -234,6 +236,7 @@ impl Controller {
             effects: &mut self.effects,
             last_operation: &mut self.last_operation,
         };
+
         (context, leader)
     }
 
@@ -343,6 +346,7 @@ impl Controller {
                 .filter(is_needed)
                 .map(Effect::Probe),
         );
+
         if update.changed {
             Changed::OwnView
         } else {
@@ -386,10 +390,12 @@ impl Controller {
                 {
                     self.observations.history_rebuilt = false;
                 }
+
                 self.effects.push(Effect::StoreRecord(Box::new(committed)));
                 if matches!(record.body, Body::Change(_)) {
                     self.use_changed_settings();
                 }
+
                 self.log_alert(&record);
                 self.lead(now, |leader, context| {
                     leader.record_committed(context, head, &record)
@@ -438,6 +444,7 @@ impl Controller {
         if before == role {
             return Changed::Nothing;
         }
+
         self.stop_leading();
         match role {
             NodeRole::Leader(term) => {
@@ -448,6 +455,7 @@ impl Controller {
             NodeRole::Follower { .. } => self.has_followed = true,
             NodeRole::Leaderless(_) => {}
         }
+
         Changed::RunningPlan
     }
 
@@ -523,6 +531,7 @@ impl Controller {
                 _ => OperatorResponse::Refused(RequestRefusal::NoMetadata),
             },
         };
+
         context.answer(sender, answer);
         Changed::Nothing
     }
@@ -548,6 +557,7 @@ impl Controller {
             }
             (Planned::Change(_), None) => not_leading(&context, role),
         };
+
         context.answer(sender, answer);
         Changed::Nothing
     }

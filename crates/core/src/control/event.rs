@@ -199,6 +199,7 @@ impl StepResult {
             Err(ApplyError::Expired) => StepStatus::NotSent(NotSentReason::Expired),
             Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),
         };
+
         let kafka_message = match &result {
             Err(ApplyError::Refused(_, message)) => {
                 Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect())
@@ -211,6 +212,7 @@ impl StepResult {
             }
             _ => format!("step {} was not applied: {error}", step.action.name()),
         });
+
         Self {
             status,
             message,

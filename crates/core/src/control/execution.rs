@@ -149,6 +149,7 @@ impl PlanExecution {
             suspected_at,
             delays_a_failover: false,
         };
+
         execution.mark(suspected_at, FailoverStage::Suspected);
         execution.mark(now.minus(commit_time), FailoverStage::Confirmed);
         execution.mark(now, FailoverStage::Committed);
@@ -226,6 +227,7 @@ impl PlanExecution {
         if self.phase != ExecutionPhase::AwaitingStep(operation) {
             return None;
         }
+
         let number = self.next_step()?.number;
         self.mark(context.now.at, FailoverStage::Answered(number));
         if let Some(message) = result.message {
@@ -233,6 +235,7 @@ impl PlanExecution {
                 .effects
                 .push(Effect::Warn(format!("step {number}: {message}")));
         }
+
         self.kafka_message = result.kafka_message;
         self.open_requests.extend(result.open_request);
         match result.status {
@@ -272,9 +275,11 @@ impl PlanExecution {
         else {
             return None;
         };
+
         if awaited != operation {
             return None;
         }
+
         // Each broker answers from its own copy of the metadata, which may be behind. A missing
         // effect therefore does not prove that a step has failed, and the leader reads again until
         // a timeout (decision 5). It waits longer if Kafka has confirmed the steps, because a new
@@ -293,6 +298,7 @@ impl PlanExecution {
             && shows_old_state
             && !self.delays_a_failover
             && !self.has_lost_a_leader(context);
+
         let timeout = match self.plan.origin {
             _ if is_late => LATE_METADATA_TIMEOUT,
             Origin::Change { .. } if !is_confirmed => UNANSWERED_CHANGE_TIMEOUT,
@@ -306,6 +312,7 @@ impl PlanExecution {
             };
             return None;
         }
+
         match missing {
             // The next step could cost more replicas.
             Some(missing) if missing.has_lost_replicas() => {
@@ -340,6 +347,7 @@ impl PlanExecution {
         let Some(step) = self.next_step().cloned() else {
             return self.verify(context);
         };
+
         match step.when {
             StepCondition::AfterPreviousStep if self.phase != ExecutionPhase::Extended => {
                 self.verify(context)
@@ -359,6 +367,7 @@ impl PlanExecution {
         if self.valid_until <= now {
             return self.intent_expired(context, step.number);
         }
+
         // The plan was made before its commit. Since then, an operator may have paused Tanist, or
         // the failed broker may have answered again. So the guard checks the step against a new
         // snapshot (invariant 3). The metadata in that snapshot can be as old as
@@ -371,6 +380,7 @@ impl PlanExecution {
             &context.assemble(),
             &context.options.policy,
         );
+
         let not_sent = if objections.contains(&Objection::Paused) {
             Some(NotSentReason::Paused)
         } else if objections.contains(&Objection::ControllerUnreachable) {
@@ -381,6 +391,7 @@ impl PlanExecution {
         if let Some(reason) = not_sent {
             return self.stop(context, step.number, StepStatus::NotSent(reason));
         }
+
         self.mark(now, FailoverStage::Sent(step.number));
         let operation = context.next_operation();
         self.phase = ExecutionPhase::AwaitingStep(operation);
@@ -391,6 +402,7 @@ impl PlanExecution {
             term: self.term,
             within,
         });
+
         None
     }
 
@@ -399,6 +411,7 @@ impl PlanExecution {
         if self.plan.isolated_broker().is_some() {
             return Some(self.finish(None));
         }
+
         let since = context.now.at;
         let due_at = since.plus(self.read_back_delay());
         self.phase = ExecutionPhase::Verifying {
@@ -409,6 +422,7 @@ impl PlanExecution {
         if due_at <= since {
             self.read_back(context, since);
         }
+
         None
     }
 
@@ -420,6 +434,7 @@ impl PlanExecution {
             since,
             due_at: now,
         };
+
         // Only brokers that follow the metadata log can confirm a result.
         let unhealthy = context.observations.tracker.unhealthy_brokers(now);
         let excluded = self.failed.iter().copied().chain(unhealthy).collect();
@@ -449,6 +464,7 @@ impl PlanExecution {
             self.phase = ExecutionPhase::AwaitingTrial(context.now.at);
             return None;
         }
+
         Some(self.continue_or_finish())
     }
 
@@ -649,6 +665,7 @@ impl PlanExecution {
         {
             return Duration::ZERO;
         }
+
         let partitions = |step: &Step| {
             step.action
                 .moves()
@@ -663,6 +680,7 @@ impl PlanExecution {
             .map(partitions)
             .max()
             .unwrap_or_default();
+
         READ_BACK_DELAY_PER_PARTITION
             .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX))
             .clamp(READ_BACK_DELAY_MIN, READ_BACK_DELAY_MAX)
@@ -687,6 +705,7 @@ impl PlanExecution {
             .unverified()
             .filter_map(|outcome| Some((step_of(outcome)?, &outcome.status)))
             .collect();
+
         sent.sort_by_key(|(step, _)| step.number);
         topologies
             .iter()
@@ -736,6 +755,7 @@ impl PlanExecution {
             if step.is_some_and(|step| matches!(step.action, Action::Change(_))) {
                 continue; // Metadata does not show everything that a change does.
             }
+
             let moves = step.into_iter().flat_map(|step| step.action.moves());
             let applied = moves.flat_map(|moved| moved.partitions.iter()).collect();
             outcome.status = StepStatus::Done {

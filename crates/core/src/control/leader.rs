@@ -129,6 +129,7 @@ impl Leader {
             decision_due_at: now,
             decide_not_before: now,
         };
+
         leader.records.write(IncidentRef::None, Body::LeaderElected);
         if state.policy != Some(context.policy_digest) {
             let settings = context.options.policy.settings();
@@ -136,6 +137,7 @@ impl Leader {
                 .records
                 .write(IncidentRef::None, Body::PolicyChanged { settings });
         }
+
         if all_nodes_were_down {
             for (plan, pending) in &state.pending_approvals {
                 let body = Body::Withdrawn {
@@ -146,15 +148,18 @@ impl Leader {
                     .records
                     .write(IncidentRef::Open(pending.incident), body);
             }
+
             for (id, change) in &state.changes {
                 if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
                     leader.records.write_status(*id, ChangeStatus::Expired);
                 }
             }
         }
+
         for digest in state.intents.keys() {
             leader.reconcile(context, *digest);
         }
+
         leader
     }
 
@@ -221,6 +226,7 @@ impl Leader {
         if record.written_by != context.options.me || record.term != self.records.term {
             return Changed::Nothing;
         }
+
         self.records.committed();
         match &record.body {
             Body::Decided(decision) => self.decision_committed(context, record, decision),
@@ -250,6 +256,7 @@ impl Leader {
             }
             _ => {}
         }
+
         self.records.answer_committed(context, head.index, record);
         Changed::Decision
     }
@@ -266,6 +273,7 @@ impl Leader {
         else {
             return;
         };
+
         let finding = decision.finding.as_ref();
         let snapshot = &decision.snapshot;
         let subject = PlanContext {
@@ -276,6 +284,7 @@ impl Leader {
             snapshot,
             change: None,
         };
+
         match decision.verdict {
             // A batch that was given up can still be committed, and so can the one that has
             // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
@@ -306,6 +315,7 @@ impl Leader {
             DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
             DecidedAction::DoNothing(_) => return,
         }
+
         // People have seen the whole change.
         if !matches!(subject.plan.origin, Origin::Change { .. }) {
             request_review_once(context, &mut self.incidents, subject);
@@ -358,6 +368,7 @@ impl Leader {
         let (Some(execution), Some(body)) = (&self.execution, body) else {
             return;
         };
+
         let id = execution.incident;
         let incident = IncidentRef::Open(execution.incident);
         if let Body::Outcome(outcome) = &body {
@@ -372,6 +383,7 @@ impl Leader {
             let memory = self.incidents.entry(id).or_default();
             memory.back_off_after(context.now.at, &execution.plan.origin, outcome);
         }
+
         match body {
             Body::Outcome(outcome) => self.write_outcome(context, id, outcome),
             body => self.records.write(incident, body),
@@ -445,6 +457,7 @@ impl Leader {
         let Some(intent) = context.state.intents.get(&digest) else {
             return;
         };
+
         // A broker that is cut off from the controllers shows old metadata, so the leader repeats
         // the read-back until two brokers answer (decision 5), if there are two. But no metadata
         // shows a request that a broker still holds. So the outcome lists a fast failover as an
@@ -466,6 +479,7 @@ impl Leader {
                         .outage(*broker)
                         .is_some_and(|own| own.failed_at < failed_at)
             };
+
             outcome
                 .open_requests
                 .iter_mut()
@@ -528,6 +542,7 @@ impl Leader {
                 self.requests.push(waiting);
                 continue;
             }
+
             let records = &mut self.records;
             let incidents = &self.incidents;
             let answer = RequestContext {
@@ -539,6 +554,7 @@ impl Leader {
                 plan: waiting.plan,
             }
             .carry_out();
+
             if let Answered::Now(answer) = answer {
                 context.answer(sender, answer);
             }
@@ -564,11 +580,13 @@ impl Leader {
         if self.transfer.begin(context, &mut self.records) {
             return; // Another node is about to lead.
         }
+
         self.write_changes(context, snapshot);
         self.probe_requests.send(context, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {
             return; // The next plan needs the new setting.
         }
+
         let evaluations = evaluate(snapshot, &context.options.policy);
         if evaluations
             .iter()
@@ -576,6 +594,7 @@ impl Leader {
         {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
         }
+
         let found: Vec<BrokerId> = evaluations
             .iter()
             .map(|evaluation| evaluation.finding.broker)
@@ -595,6 +614,7 @@ impl Leader {
             transient_findings: &mut self.transient_findings,
             plan_ended_at: self.plan_ended_at,
         };
+
         // This order chooses the next plan, because only the first intent of a round is recorded
         // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
         // requested changes. All of them wait for the same metadata.
@@ -605,6 +625,7 @@ impl Leader {
                 round.handle_finding(evaluation);
             }
         }
+
         self.open_requests.watch(&mut round);
         judge_brokers(&mut round, &found);
         fail_back(&mut round, &found);
@@ -617,6 +638,7 @@ impl Leader {
             request,
             plan: None,
         }));
+
         self.forget_ended(context, &found);
         self.write_alerts(context, snapshot);
     }
@@ -626,6 +648,7 @@ impl Leader {
         if !self.alerts.is_check_due(context.now.at) {
             return;
         }
+
         let state = context.state;
         let situation = Situation::new(context, snapshot, None);
         let active = self.alerts.check(context.now, situation, &state.alerts);
@@ -642,6 +665,7 @@ impl Leader {
                 },
             );
         }
+
         for (key, alert) in state
             .alerts
             .iter()
@@ -679,10 +703,12 @@ impl Leader {
                 },
             );
         }
+
         for (node, file) in observations.changed_pause_files(state) {
             self.records
                 .write(IncidentRef::None, Body::PauseFileChanged { node, file });
         }
+
         let is_recorded = |node: &NodeId| {
             // The node repeats its report until it has this record.
             let recorded_at = state.rebuilt_audit_logs.get(node);
@@ -694,6 +720,7 @@ impl Leader {
                     .write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
             }
         }
+
         for (plan, pending) in &state.pending_approvals {
             if pending.expires_at <= snapshot.taken_at {
                 let body = Body::Withdrawn {

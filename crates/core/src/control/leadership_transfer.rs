@@ -51,6 +51,7 @@ impl LeadershipTransfer {
             self.unfit_since = None;
             return false;
         };
+
         let unfit_since = *self.unfit_since.get_or_insert(now);
         // A closed connection to the controller needs no grace: eight readings have failed before
         // it counts as closed.
@@ -65,6 +66,7 @@ impl LeadershipTransfer {
         if now.since(unfit_since) < grace || !is_retry_due || !context.state.intents.is_empty() {
             return false;
         }
+
         self.last_attempt = Some(now);
         records.write(
             IncidentRef::None,
@@ -95,8 +97,10 @@ fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> 
             controller_ok_ago,
             changes_denied,
         };
+
         (age <= max_age).then_some((*node, fitness))
     };
+
     context
         .observations
         .reports

@@ -217,10 +217,12 @@ impl Observations {
             return std::mem::take(&mut self.missing_metadata_logged)
                 .then(|| "the cluster's metadata is available again".to_owned());
         }
+
         let (since, error) = readings.probe_errors.get(&ProbeKind::Metadata)?;
         if self.missing_metadata_logged || now.since(*since) < MISSING_METADATA_AFTER {
             return None;
         }
+
         self.missing_metadata_logged = true;
         Some(probe_error_line(ProbeKind::Metadata, *error))
     }
@@ -240,11 +242,13 @@ fn can_change_decision(old: &Report, new: &Report) -> bool {
                 broker.client_traffic,
             )
         });
+
         (
             report.reaches_controller,
             report.local_health,
             brokers.collect::<Vec<_>>(),
         )
     };
+
     key(old) != key(new)
 }

@@ -109,6 +109,7 @@ impl PlanningJob {
                 )
             }
         };
+
         FinishedJob {
             sender: self.sender,
             request: self.request,

@@ -164,6 +164,7 @@ impl RecordWriter {
                 answer,
             });
         }
+
         self.queue.push_back(QueuedRecord {
             incident,
             body,
@@ -239,10 +240,12 @@ impl RecordWriter {
         if self.batch.is_some() {
             return;
         }
+
         self.write_new_policy(context);
         if self.queue.is_empty() {
             return;
         }
+
         let readable = context
             .options
             .voters
@@ -253,6 +256,7 @@ impl RecordWriter {
             readable,
             OLDEST_RECORD_VERSION..=RECORD_VERSION,
         );
+
         let mut entries = Vec::new();
         let mut count = 0_u64;
         let mut opened = None;
@@ -267,6 +271,7 @@ impl RecordWriter {
                 self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
+
             let index = context
                 .state
                 .head
@@ -280,6 +285,7 @@ impl RecordWriter {
             ) {
                 opened = Some(IncidentId(index));
             }
+
             let record = Record {
                 version,
                 at: context.log_time,
@@ -294,6 +300,7 @@ impl RecordWriter {
                 },
                 body: queued.body,
             };
+
             let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string());
             if let (Ok(bytes), true) = (&bytes, is_intent) {
                 self.intent = Some(PredecodedIntent {
@@ -301,6 +308,7 @@ impl RecordWriter {
                     record: None,
                 });
             }
+
             match bytes.and_then(|bytes| to_entries(bytes).map_err(|error| error.to_string())) {
                 Ok(chunks) => {
                     entries.extend(chunks);
@@ -317,6 +325,7 @@ impl RecordWriter {
                 ))),
             }
         }
+
         if count > 0 {
             self.batch = Some(RecordBatch {
                 records_left: count,
@@ -359,6 +368,7 @@ impl RecordWriter {
                     .as_ref()
                     .is_some_and(|(_, expected)| expected == record)
             });
+
         for WaitingOperator {
             sender, mut answer, ..
         } in done
@@ -372,6 +382,7 @@ impl RecordWriter {
             }
             context.answer(sender, answer);
         }
+
         for operator in replaced {
             context.answer(operator.sender, OperatorResponse::OutcomeUnknown);
         }
@@ -483,6 +494,7 @@ mod tests {
             2,
             "a node is silent, and may have the old version"
         );
+
         assert_eq!(version(2, [3, 4, 3]), 3);
         assert_eq!(
             version(3, [3, 0, 3]),
@@ -504,6 +516,7 @@ mod tests {
             incident: None,
             body: Body::LeaderElected,
         };
+
         let bytes = to_canonical_bytes(&record).unwrap();
         let mut records = RecordWriter::new(Term(2), Timestamp(0), LogTime(0));
         let intent = || {

@@ -159,12 +159,14 @@ impl State {
         if entry.is_empty() {
             return Ok(None);
         }
+
         let complete = self.partial_record.push_entry(entry);
         let Some(bytes) =
             complete.map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))?
         else {
             return Ok(None);
         };
+
         let record = decoded(&bytes).map_or_else(|| from_canonical_bytes::<Record>(&bytes), Ok);
         let version = record
             .as_ref()
@@ -175,9 +177,11 @@ impl State {
         if (1..OLDEST_RECORD_VERSION).contains(&version) {
             return Err(UnappliedEntry::OutdatedVersion(index, version));
         }
+
         let record = record.map_err(|error| UnappliedEntry::Unreadable(index, error))?;
         self.record_version = self.record_version.max(version);
         self.head = self.head.extend(&bytes);
+
         // Log time never goes back.
         self.last_record_at = self.last_record_at.max(record.at);
         self.drop_expired();
@@ -232,6 +236,7 @@ impl State {
                 state.record_version
             )));
         }
+
         for entry in snapshot.partial_record {
             let entry = hex::decode(entry).map_err(|error| SnapshotError(error.to_string()))?;
             state
@@ -239,6 +244,7 @@ impl State {
                 .push_entry(&entry)
                 .map_err(|error| SnapshotError(error.to_string()))?;
         }
+
         Ok(state)
     }
 
@@ -467,6 +473,7 @@ impl State {
         if let Some(change) = change.filter(|change| change.steps_done == 0) {
             change.review = Some(Box::new(review.clone()));
         }
+
         // A failback takes back what such a failover has done. It waits for a person only if a fact
         // speaks against the failover, too.
         let is_broken_by_failover =
@@ -476,6 +483,7 @@ impl State {
         } else {
             review.outcome().holds()
         };
+
         self.update_incident(incident, |incident| {
             incident.doubted |= doubts;
             if is_broken_by_failover {
@@ -494,6 +502,7 @@ impl State {
                 && finding.unreachable_brokers <= 1;
             !answers_again && record.at.since(previous.opened_at) < SAME_ALERT_WITHIN
         });
+
         let last = self.closed_incidents.remove(&finding.broker);
 
         // Failures that begin together share an alert, even if the broker still has one from an
@@ -523,6 +532,7 @@ impl State {
             self.withdrawn_plans
                 .retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
+
         match (
             &decision.verdict,
             decision.plan.as_ref().zip(decision.plan_digest),
@@ -599,6 +609,7 @@ impl State {
                 });
             }
         }
+
         self.intents.insert(digest, intent);
     }
 
@@ -606,6 +617,7 @@ impl State {
         let Some(intent) = self.intents.remove(&outcome.plan) else {
             return;
         };
+
         let plan = &intent.plan;
         if let Origin::Change { change, stage, .. } = plan.origin {
             return self.finish_change_step(at, change, stage, plan, outcome);
@@ -625,6 +637,7 @@ impl State {
         let Some((id, incident)) = id.and_then(|id| self.incidents.remove_entry(&id)) else {
             return;
         };
+
         let broker = incident.finding.broker;
 
         if self.alerts.contains_key(&incident.alert.to_string()) {
@@ -636,6 +649,7 @@ impl State {
                 },
             );
         }
+
         self.pending_approvals
             .retain(|_, pending| pending.incident != id);
         self.end_outage(broker, resolution);
@@ -672,6 +686,7 @@ impl State {
                 );
             }
         }
+
         self.update_incident(record.incident, |incident| {
             incident.rejected_plans.insert(digest);
         });
@@ -682,6 +697,7 @@ impl State {
         else {
             return;
         };
+
         self.withdrawn_plans.push_back(WithdrawnPlan {
             digest: *digest,
             plan,

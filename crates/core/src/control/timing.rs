@@ -65,6 +65,7 @@ mod tests {
         let mut highest = 0;
         timings.record_sync(took);
         timings.record_sync(Duration::from_millis(1));
+
         for _ in 0..200 {
             now = now.plus(TICK_INTERVAL);
             let fact = Fact::LocalHealth(timings.record_tick(now));
@@ -72,6 +73,7 @@ mod tests {
             let _ = tracker.tick(now);
             highest = tracker.report(now).local_health.max(highest);
         }
+
         (highest, tracker.report(now).local_health)
     }
 

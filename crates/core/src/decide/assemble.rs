@@ -46,6 +46,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
             )
         })
         .collect();
+
     let readings = inputs.readings;
     let topology = readings.topology.as_ref();
     let controller = readings
@@ -81,6 +82,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         constraints: inputs.constraints.clone(),
         missing: BTreeSet::new(),
     };
+
     snapshot.missing = missing(&snapshot, inputs, policy);
     drop_accepted_stops(&mut snapshot);
     snapshot
@@ -92,6 +94,7 @@ fn drop_accepted_stops(snapshot: &mut Snapshot) {
         let Some(accepted_at) = record.stopped_writes_accepted_at else {
             continue;
         };
+
         let accepted_for = snapshot.taken_at.since(accepted_at);
 
         for seen in snapshot
@@ -216,10 +219,12 @@ fn missing(
             missing.insert(MissingData::Report(*node));
         }
     }
+
     if inputs.readings.topology.is_none() || snapshot.topology_age > policy.limits.topology_age_max
     {
         missing.insert(MissingData::Topology);
     }
+
     let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
     for broker in snapshot.topology.brokers.keys() {
         let holds = snapshot
@@ -230,6 +235,7 @@ fn missing(
             missing.insert(MissingData::LogEnds(*broker));
         }
     }
+
     if snapshot
         .topology
         .topics
@@ -238,6 +244,7 @@ fn missing(
     {
         missing.insert(MissingData::MinIsr);
     }
+
     if snapshot.controller.is_none() {
         missing.insert(MissingData::Controller);
         // DescribeQuorum names the active controller. If no answer does, this node cannot read the
@@ -250,6 +257,7 @@ fn missing(
             missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
         }
     }
+
     missing.extend(
         inputs
             .readings

@@ -384,6 +384,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     let Some(outage) = snapshot.outage(broker) else {
         return false;
     };
+
     let failed_at = outage.failed_at;
     let evidence = broker_evidence(broker, snapshot, policy);
     // Before the first plan, the incident just gets another name.
@@ -391,6 +392,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at);
         return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
+
     // A broker whose disk hangs soon stops answering, too. That is the same failure, unless
     // partitions wait for it again.
     if outage.cause.is_gray() {
@@ -400,6 +402,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     if !outage.cause.has_stopped() {
         return false;
     }
+
     let answers = votes::broker_observations(broker, snapshot, policy);
     let last_answer = answers
         .filter_map(|observation| observation.last_success_sent_ago)
@@ -417,6 +420,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         FindingKind::ClientListenerUnreachable => evidence.is_far_behind(),
         _ => false,
     };
+
     (has_answered || has_changed) && evidence.votes.confirmed_unreachable()
 }
 
@@ -436,6 +440,7 @@ pub fn current_kind(
             .and_then(|record| record.suspicions.keys().next_back());
         return suspicion.map_or(recorded, |suspicion| suspicion.kind());
     };
+
     let is_seen = |seen| {
         finding
             .votes
@@ -534,6 +539,7 @@ fn classify(
     let kind = finding_kind(outage, &evidence)?;
     let unreachable = votes::broker_observations(broker, snapshot, policy)
         .find(|observation| observation.reachability.is_unreachable());
+
     Some(Finding {
         kind,
         broker,
@@ -593,11 +599,13 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
     let found = rules
         .find(|rule| (rule.matches)(evidence))
         .map(|rule| rule.kind);
+
     // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it
     // no longer lags.
     let still_fenced = |outage: &BrokerOutage| {
         outage.cause == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
     };
+
     // Its logs stand still after the failover in any case, and a node that has restarted has never
     // seen them grow.
     if found == Some(FindingKind::MetadataLagging)
@@ -605,11 +613,13 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
     {
         return Some(FindingKind::DiskStalled);
     }
+
     let Some(outage) =
         outage.filter(|outage| !evidence.votes.is_reachable_for_majority() || still_fenced(outage))
     else {
         return found;
     };
+
     match (outage.cause, found) {
         (_, Some(FindingKind::BrokerRecovering)) => found,
         // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot

@@ -53,6 +53,7 @@ impl Retention {
                 partition_bytes: None,
             };
         }
+
         Self {
             time: limit(RETENTION_MS).map(Duration::from_millis),
             partition_bytes: limit(RETENTION_BYTES),
@@ -94,6 +95,7 @@ pub fn disk_outlooks(
         .filter_map(|dirs| dirs.disks())
         .map(|disks| disks.volumes().len())
         .sum::<usize>();
+
     let new_bytes_per_s = traffic
         .new_topic_bytes_per_s
         .saturating_mul(NEW_TOPIC_REPLICAS);
@@ -104,6 +106,7 @@ pub fn disk_outlooks(
         bytes_per_s: new_bytes_per_s,
         left: Some(new_bytes_per_s.saturating_mul(NEW_TOPIC_KEPT_S)),
     };
+
     let mut outlooks = Vec::new();
     for (broker, dirs) in &readings.log_dirs {
         let Some(disks) = dirs.disks() else { continue };
@@ -123,6 +126,7 @@ pub fn disk_outlooks(
                 growths.push(Growth { bytes_per_s, left });
             }
         }
+
         let outlook = |(volume, growths): (&Volume, &Vec<Growth>)| {
             let left = growths
                 .iter()
@@ -138,6 +142,7 @@ pub fn disk_outlooks(
                 }
                 .percent()
             };
+
             DiskOutlook {
                 broker: *broker,
                 volume: *volume,
@@ -145,8 +150,10 @@ pub fn disk_outlooks(
                 full_after: full_after(volume.free(), growths),
             }
         };
+
         outlooks.extend(disks.volumes().iter().zip(&growths).map(outlook));
     }
+
     outlooks
 }
 
@@ -168,6 +175,7 @@ fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
         .fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
     let mut free = free;
     let mut now = 0;
+
     for (end, of_one) in ending {
         let needed = free.checked_div(rate)?;
         if end.saturating_sub(now) >= needed {
@@ -177,6 +185,7 @@ fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
         now = end;
         rate = rate.saturating_sub(of_one);
     }
+
     None
 }
 
@@ -225,6 +234,7 @@ mod tests {
             of(&[("retention.ms", "60000"), ("retention.bytes", "500")]).final_bytes(10),
             Some(500)
         );
+
         assert_eq!(
             of(&[("retention.ms", "-1"), ("retention.bytes", "-1")]).final_bytes(10),
             None

@@ -165,6 +165,7 @@ pub(super) fn evaluate_finding(
         depends_on: depends_on.clone(),
     };
     let kind = finding.kind;
+
     // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot
     // observe a broker, it may be healthy, and a failover would interrupt its clients. So Tanist
     // does not act (invariant 5 and decision 4). If the broker is dead after all, a later snapshot
@@ -188,6 +189,7 @@ pub(super) fn evaluate_finding(
         | FindingKind::SlowFollower
         | FindingKind::ClientWritesStopped => {}
     }
+
     // An incident keeps its finding until the broker is healthy, so the finding may describe a
     // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
@@ -199,6 +201,7 @@ pub(super) fn evaluate_finding(
             });
         return nothing(finding, inaction);
     }
+
     let plan = match plan_for(&finding, snapshot, policy) {
         Ok(plan) => plan,
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
@@ -257,6 +260,7 @@ fn abstention_objection(
         votes: small(unreachable),
         needed: small(needed),
     };
+
     is_possible.then(|| too_many_unreachable(snapshot, policy).unwrap_or_else(no_majority))
 }
 
@@ -305,6 +309,7 @@ fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<
         .partitions
         .iter()
         .max_by_key(|(id, partition)| (partition.replicas.len(), **id));
+
     affected.chain(widest).map(|(id, _)| *id).collect()
 }
 
@@ -324,6 +329,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
             ),
         )
     };
+
     let topology = Topology {
         cluster: whole.cluster.clone(),
         brokers: whole.brokers.clone(),
@@ -333,6 +339,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
             .collect(),
         partitions: partitions.iter().filter_map(partition).collect(),
     };
+
     Snapshot {
         topology: Arc::new(topology),
         log_ends: snapshot.log_ends.for_partitions(&partitions),

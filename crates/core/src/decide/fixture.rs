@@ -130,6 +130,7 @@ pub(crate) fn parse(text: &str) -> (Snapshot, Policy) {
         .lines()
         .map(|line| line.split('#').next().unwrap_or("").trim())
         .collect();
+
     // Parse brokers and partitions first, because the default reports and log ends depend on them.
     for pass in [0, 1] {
         for line in lines.iter().filter(|line| !line.is_empty()) {
@@ -142,10 +143,12 @@ pub(crate) fn parse(text: &str) -> (Snapshot, Policy) {
                     .unwrap_or_else(|| panic!("unreadable line: {line}"));
             }
         }
+
         if pass == 0 {
             builder.add_defaults();
         }
     }
+
     builder.finish()
 }
 
@@ -184,6 +187,7 @@ impl SnapshotBuilder {
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };
+
         let policy = Policy {
             mode: Mode::Auto,
             ..Policy::default()
@@ -215,6 +219,7 @@ impl SnapshotBuilder {
                 brokers,
                 no_vote_on: BTreeSet::new(),
             };
+
             self.snapshot.reports.insert(
                 node,
                 ReceivedReport {
@@ -224,6 +229,7 @@ impl SnapshotBuilder {
                 },
             );
         }
+
         for (id, partition) in &self.topology.partitions {
             let end = LogEnd {
                 offset: Offset(1000),
@@ -247,6 +253,7 @@ impl SnapshotBuilder {
         for (broker, load) in &mut self.snapshot.loads {
             load.bytes_in_per_sec = self.bytes_in.get(broker).copied();
         }
+
         let per_replica = |select: fn(&(u64, u64)) -> u64| -> PerReplica<u64> {
             let replica_rates = |(id, grows): (&PartitionId, &(u64, u64))| {
                 let replicas = self.topology.partitions[id].replicas.iter();
@@ -256,6 +263,7 @@ impl SnapshotBuilder {
             };
             self.grows.iter().flat_map(replica_rates).collect()
         };
+
         self.snapshot.records_in_per_sec = per_replica(|grows| grows.0);
         self.snapshot.bytes_in_per_sec = per_replica(|grows| grows.1);
         self.snapshot.topology = Arc::new(self.topology);
@@ -414,6 +422,7 @@ impl SnapshotBuilder {
                     has_unanswered_failover: acted == "unanswered",
                     ..BrokerOutage::new(id.parse::<IncidentId>().ok()?, kind_named(kind)?, now)
                 };
+
                 constraints
                     .brokers
                     .entry(broker.parse().ok()?)
@@ -422,6 +431,7 @@ impl SnapshotBuilder {
             }
             _ => return None,
         }
+
         Some(())
     }
 
@@ -440,6 +450,7 @@ impl SnapshotBuilder {
                 _ => return None,
             }
         }
+
         self.topology
             .brokers
             .insert(name.parse().ok()?, registration);
@@ -465,6 +476,7 @@ impl SnapshotBuilder {
         let mut min_isr = None;
         let mut internal = false;
         let mut rest = rest.iter();
+
         while let Some(word) = rest.next() {
             match *word {
                 "min" => min_isr = rest.next()?.parse().ok(),
@@ -475,6 +487,7 @@ impl SnapshotBuilder {
                 _ => return None,
             }
         }
+
         for number in numbers(range) {
             // Internal partitions belong to topic t9, all others to t1. The last `min` applies to
             // the whole topic.
@@ -488,6 +501,7 @@ impl SnapshotBuilder {
                 .topics
                 .get(&id.topic)
                 .and_then(|topic| topic.min_isr);
+
             let min_isr = min_isr.or(known_min).or(Some(1));
             self.topology.topics.insert(
                 id.topic,
@@ -497,11 +511,13 @@ impl SnapshotBuilder {
                     min_isr,
                 },
             );
+
             let partition_state = partition_state
                 .clone()
                 .with_epoch_after(self.topology.partitions.get(&id));
             self.topology.partitions.insert(id, partition_state);
         }
+
         Some(())
     }
 
@@ -519,6 +535,7 @@ impl SnapshotBuilder {
                 replica_ends.insert(broker.parse().ok()?, end);
             }
         }
+
         Some(())
     }
 
@@ -560,6 +577,7 @@ impl SnapshotBuilder {
             }
             _ => return None,
         };
+
         let (unchanged_for, sent) = match rest {
             [unchanged_for, "sent", sent] => (span(unchanged_for), span(sent)),
             [unchanged_for] => (span(unchanged_for), span("1500ms")),
@@ -587,12 +605,14 @@ impl SnapshotBuilder {
             ("unknown", rest) => (MetadataLagState::Unknown, rest),
             _ => return None,
         };
+
         let records = if let ["records", records, ..] = rest {
             records.parse().ok()?
         } else {
             0
         };
         let lagged = rest.last() == Some(&"once-lagging") || state.is_lagging();
+
         // Kafka writes two metadata records a second.
         let stalled_for = if let MetadataLagState::Lagging(behind) = state {
             Duration::from_millis(500 * behind)
@@ -610,6 +630,7 @@ impl SnapshotBuilder {
                 0
             },
         };
+
         self.observation(node, broker, |observation| {
             observation.metadata_lag = metadata_lag
         })
@@ -651,6 +672,7 @@ impl SnapshotBuilder {
             }
             _ => return None,
         }
+
         Some(())
     }
 }

@@ -48,6 +48,7 @@ impl FreshFailures {
         let Some(leader) = row.1.leader else {
             return Consequence::Same(Availability::NoLeader);
         };
+
         let then = self.settled(topology, row, fails);
         let has_leader = fails(leader) || !self.is_unusable(leader);
         if !present.now.accepts_writes()
@@ -57,6 +58,7 @@ impl FreshFailures {
         {
             return Consequence::Relief;
         }
+
         let before = match self.troubles.get(&leader) {
             Some(BrokerTrouble::CutOff) if fails(leader) => Availability::NoLeader,
             // Until it stops, clients can still read.
@@ -99,6 +101,7 @@ impl FreshFailures {
             .iter()
             .filter_map(|(broker, group)| Some((*broker, *numbers.get(group)?)))
             .collect();
+
         let mut forecasts = vec![Forecast::default(); names.len()];
         let mut in_isr: Vec<usize> = Vec::new();
         for row in topology.partitions_with_topics() {
@@ -113,6 +116,7 @@ impl FreshFailures {
             in_isr.sort_unstable();
             in_isr.dedup();
             let present = self.outlook(topology, row);
+
             for group in &in_isr {
                 let Some(forecast) = forecasts.get_mut(*group) else {
                     continue;
@@ -121,6 +125,7 @@ impl FreshFailures {
                 forecast.add(*id, self.consequence(topology, row, present, fails));
             }
         }
+
         names.into_iter().cloned().zip(forecasts).collect()
     }
 }
@@ -157,12 +162,14 @@ pub fn brokers_of(
                 .push(*broker);
         }
     }
+
     if let Some(unknown) = targets.iter().find(|target| !members.contains_key(*target)) {
         return Err(NotFound::FailureTarget {
             target: unknown.clone(),
             known: members.into_keys().collect(),
         });
     }
+
     Ok(targets
         .iter()
         .filter_map(|target| members.get(target))
@@ -283,6 +290,7 @@ mod tests {
             &[1, 2],
             [&[0], &[], &[]],
         );
+
         check(
             "broker b2 fenced\np0 led b1 of 1,2,3 isr 1 elr 2 min 2\n",
             &[1],
@@ -303,6 +311,7 @@ mod tests {
             .iter()
             .map(|(rack, forecast)| (rack.0.as_str(), numbers(forecast)))
             .collect();
+
         assert_eq!(
             by_rack,
             [
@@ -335,6 +344,7 @@ mod tests {
             .iter()
             .map(|id| (BrokerId(*id), BrokerTrouble::Down))
             .collect();
+
         let fresh = FreshFailures {
             troubles,
             not_copying: stuck,
@@ -346,6 +356,7 @@ mod tests {
             at_min_isr,
             relieved,
         } = fresh.forecast(&topology, &brokers(&[1]));
+
         let counts = [offline, under_min_isr, at_min_isr, relieved].map(|list| list.len());
         assert_eq!(
             counts, expected,
@@ -365,6 +376,7 @@ mod tests {
             culprits,
             ..FreshFailures::default()
         };
+
         let without = |broker| fresh.forecast(&topology, &[BrokerId(broker)].into());
         assert_eq!(
             numbers(&without(2)),

@@ -47,6 +47,7 @@ pub fn guard(
     if let Some(incident) = snapshot.constraints.in_flight {
         objections.insert(Objection::PlanInFlight(incident));
     }
+
     check_open_requests(plan, &context, &mut objections);
     check_origin(plan, finding, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
@@ -57,6 +58,7 @@ pub fn guard(
     if plan.steps.is_empty() {
         objections.insert(Objection::ClusterStateChanged);
     }
+
     if objections.is_empty() {
         required_approval(plan, &context)
     } else {
@@ -84,6 +86,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     for expected in &step.preconditions {
         check_precondition(expected, &context, &mut objections);
     }
+
     moves::recheck_moves(step, &context, &mut objections);
     steps::check_broker_step(step, &context, &mut objections);
     steps::check_change_step(step, &context, &mut objections);
@@ -111,6 +114,7 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         approvals_needed,
         expires_in: policy.act.approval_expires,
     };
+
     match (policy.mode, risk) {
         // People approve a change as a whole, before its first step.
         _ if matches!(plan.origin, Origin::Change { .. }) => GuardRuling::Allowed,
@@ -174,6 +178,7 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
             && (!topology.is_active(*other)
                 || context.reachable_votes(*other) < context.votes_needed())
     };
+
     // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
     let is_last_copy = |partition: &Partition| {
         partition.elr.contains(&broker) || partition.isr.iter().eq([&broker])
@@ -301,10 +306,12 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     if snapshot.constraints.paused {
         objections.insert(Objection::Paused);
     }
+
     let own = snapshot.reports.get(&snapshot.taken_by);
     if !own.is_some_and(|received| received.report.reaches_controller) {
         objections.insert(Objection::ControllerUnreachable);
     }
+
     let age = snapshot.topology_age;
     let limit = context.policy.limits.topology_age_max;
     if age > limit {
@@ -363,6 +370,7 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
                     .any(|moved| moved.partitions.iter().any(|id| open.contains(&id)))
         }
     };
+
     let requests = context
         .snapshot
         .constraints
@@ -426,6 +434,7 @@ fn check_failure(
             objections,
         );
     }
+
     check_precondition(&Precondition::StillUnreachable(broker), context, objections);
     // If the broker's partitions still gain records, some clients reach it, and a failover would
     // interrupt them. Seeing that takes two readings of the log ends. Tanist skips the check if the

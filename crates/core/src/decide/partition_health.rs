@@ -79,6 +79,7 @@ impl ReplicationCulprits {
             *of_leaders.entry(leader).or_default() += 1;
             *of_followers.entry(follower).or_default() += 1;
         }
+
         for (leader, follower) in pairs {
             match of_leaders.get(leader).cmp(&of_followers.get(follower)) {
                 Ordering::Less => culprits.followers.insert(*follower),
@@ -86,6 +87,7 @@ impl ReplicationCulprits {
                 Ordering::Greater => culprits.leaders.insert(*leader),
             };
         }
+
         culprits
     }
 }
@@ -106,6 +108,7 @@ impl FreshFailures {
             not_copying,
             culprits: ReplicationCulprits::default(),
         };
+
         let mut pairs = readings.broken_pairs();
         pairs.retain(|(leader, follower)| {
             !failures.is_down(*leader) && !failures.is_down(*follower)
@@ -148,6 +151,7 @@ impl FreshFailures {
             {
                 return None;
             }
+
             let missing: Vec<BrokerId> = partition
                 .replicas
                 .iter()
@@ -163,6 +167,7 @@ impl FreshFailures {
                 blame,
             })
         };
+
         topology
             .partitions_with_topics()
             .filter_map(judge)
@@ -183,6 +188,7 @@ impl FreshFailures {
             }
             Some(None) => settled,
         };
+
         Outlook { now, settled }
     }
 
@@ -197,6 +203,7 @@ impl FreshFailures {
         let Some(leader) = partition.leader else {
             return Availability::NoLeader;
         };
+
         let works = |broker: &&BrokerId| !fails(**broker) && !self.is_down(**broker);
         let left = || partition.isr.iter().filter(works);
         let eligible = || {
@@ -206,6 +213,7 @@ impl FreshFailures {
                 .filter(works)
                 .filter(|broker| topology.is_active(**broker))
         };
+
         let copying = || left().filter(|broker| !self.is_stuck(id, **broker)).count();
         let is_culprit = |broker: &BrokerId| self.culprits.leaders.contains(broker);
         let copies =
@@ -229,6 +237,7 @@ impl FreshFailures {
             // broker leads.
             left().count()
         };
+
         // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the
         // ISR.
         let in_sync = if in_sync == 0 {
@@ -255,6 +264,7 @@ impl FreshFailures {
         if self.troubles.is_empty() && self.not_copying.is_empty() {
             return false;
         }
+
         // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
         // before the nodes notice it.
         let is_gone = |follower: &BrokerId| {
@@ -297,6 +307,7 @@ impl FreshFailures {
                 }
             }
         }
+
         blame
     }
 }
@@ -342,6 +353,7 @@ pub fn lost_replicas_by_broker<'a>(
             lost.entry(*broker).or_default().push(*id);
         }
     }
+
     lost.into_iter()
         .map(|(broker, partitions)| (broker, partitions.into_iter().collect()))
         .collect()
@@ -370,10 +382,12 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
             .or_default();
         *partitions = partitions.saturating_add(1);
     }
+
     counts.retain(|_, counts| counts.len() > 1);
     if counts.is_empty() {
         return Vec::new();
     }
+
     let usual = |counts: &BTreeMap<usize, u32>| {
         counts
             .iter()
@@ -384,6 +398,7 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
         let usual = counts.get(&id.topic).and_then(usual)?;
         (partition.replicas.len() < usual).then_some((*id, usual))
     };
+
     topology.partitions.iter().filter_map(fewer).collect()
 }
 
@@ -417,6 +432,7 @@ mod tests {
             health("p0 led b1 of 1,2,3 isr 1,2 min 2"),
             Some((Availability::AtMinIsr, vec![b(3)]))
         );
+
         assert_eq!(
             health("p0 led b1 of 1,2 isr 1,2 min 2"),
             Some((Availability::AtMinIsr, vec![]))
@@ -429,6 +445,7 @@ mod tests {
             health("p0 led none of 1,2 isr 2 min 1"),
             Some((Availability::NoLeader, vec![b(1)]))
         );
+
         assert_eq!(
             health("p0 led b1 of 1 isr 1 min 2"),
             None,
@@ -468,6 +485,7 @@ mod tests {
             )),
             [(2, 3), (3, 3)]
         );
+
         assert_eq!(
             lost("p0 led b1 of 1,2,3 isr 1,2,3\np1 led b1 of 1 isr 1"),
             [(1, 3)]
@@ -477,6 +495,7 @@ mod tests {
             [],
             "p0 has one more than usual"
         );
+
         assert_eq!(lost("p0 led b1 of 1 isr 1\np1 led b2 of 2 isr 2"), []);
     }
 

@@ -39,6 +39,7 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
         policy,
     };
     let failover = plan_failover(&draft);
+
     // New leaders come first, because the clients need them after the isolation. But a restart is
     // more likely to heal a hung broker than its unregistration.
     let moves_partitions = failover
@@ -50,6 +51,7 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     {
         return failover;
     }
+
     let Finding { kind, broker, .. } = *finding;
     Ok(plan_isolation(
         Origin::Finding { kind, broker },
@@ -125,6 +127,7 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
     {
         return Err(NoPlan::TopologyUnknown);
     }
+
     match remedy(finding.kind) {
         Some(Remedy::RemoveFromIsr) if load.partitions_led > 0 || load.shared_isrs > 0 => {
             let outage = snapshot.outage(finding.broker);
@@ -137,6 +140,7 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
                 outage.is_some_and(|outage| outage.removed_from_isr.contains(&id))
             };
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
+
             // After a gray failure, the broker may still lead partitions for which it is the right
             // leader, or the only one.
             let elects = |plan: &Plan| plan.choices.iter().any(|choice| choice.chosen.is_some());
@@ -146,6 +150,7 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
                 load.partitions_led > 0
             };
             let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
+
             match finding.kind {
                 _ if !is_back_in_isr => removal,
                 // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
@@ -210,6 +215,7 @@ impl<'a> PlanBuilder<'a> {
             snapshot,
             self.policy,
         );
+
         let removed: BTreeSet<PartitionId> =
             removals.iter().map(|removal| removal.first.id).collect();
         let others = chosen
@@ -219,6 +225,7 @@ impl<'a> PlanBuilder<'a> {
         let elections: Vec<PartitionMove<'_>> = others
             .filter_map(|target| self.partition_move(target))
             .collect();
+
         if removals.is_empty() && elections.is_empty() {
             return Err(
                 if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
@@ -240,6 +247,7 @@ impl<'a> PlanBuilder<'a> {
             snapshot,
             self.policy,
         );
+
         for is_busy in [true, false] {
             let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
             // Each broker has steps of its own, because each step checks that its broker still
@@ -265,6 +273,7 @@ impl<'a> PlanBuilder<'a> {
                     &preconditions,
                     action,
                 );
+
                 let own_elections = elections
                     .iter()
                     .filter(|change| change.leader == Some(broker));
@@ -274,6 +283,7 @@ impl<'a> PlanBuilder<'a> {
                     &preconditions,
                 );
             }
+
             if is_busy && !busiest.is_empty() {
                 steps.give_head_start();
             }
@@ -308,6 +318,7 @@ impl<'a> PlanBuilder<'a> {
                 Err(no_eligible_replica(&chosen, self.snapshot))
             };
         }
+
         let mut steps = self.steps();
         for finding in self.findings() {
             let own = changes
@@ -319,6 +330,7 @@ impl<'a> PlanBuilder<'a> {
                 &move_preconditions(finding),
             );
         }
+
         Ok(self.build(
             steps,
             &chosen,
@@ -392,6 +404,7 @@ impl<'a> PlanBuilder<'a> {
         let steps = steps.finish();
         let failed = self.failed();
         let affected = self.snapshot.topology.partitions.iter();
+
         // The replicas of a partition that is being reassigned are only temporary, so they must
         // never be restored.
         let is_reassigning = |id, partition: &Partition| {
@@ -404,6 +417,7 @@ impl<'a> PlanBuilder<'a> {
                 && !self.keeps_leadership();
             changed.contains(id) || (loses_leader && !is_reassigning(id, partition))
         });
+
         Plan {
             parent: None,
             origin: Origin::Finding {
@@ -462,6 +476,7 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
             .get(broker)
             .is_none_or(|known| known.state == BrokerState::Unregistered)
     });
+
     if let Some(broker) = unregistered {
         let blocked = chosen
             .targets

@@ -209,6 +209,7 @@ impl Readings {
                 )
             }
         };
+
         let loads = match &self.topology {
             Some(current) if Arc::ptr_eq(&current.topology, &topology) => {
                 Arc::clone(&current.loads)
@@ -221,6 +222,7 @@ impl Readings {
             .for_each(|(leader, writes)| writes.retain_led(*leader, &topology));
         self.unfenced_at
             .retain(|broker, _| topology.is_active(*broker));
+
         if let Some(before) = &self.topology {
             let is_new = |broker: &&BrokerId| {
                 topology.is_active(**broker) && !before.topology.is_active(**broker)
@@ -233,6 +235,7 @@ impl Readings {
                     .map(|broker| (*broker, confirmed_at)),
             );
         }
+
         self.topology = Some(CurrentTopology {
             topology,
             sources,
@@ -276,6 +279,7 @@ impl Readings {
         let Some((listed_at, listed)) = &self.reassigning else {
             return BTreeSet::new();
         };
+
         let newer = self
             .topology
             .as_ref()
@@ -286,6 +290,7 @@ impl Readings {
                 found.is_none_or(|partition| partition.isr.len() == partition.replicas.len())
             })
         };
+
         listed.keys().filter(|id| !has_ended(id)).copied().collect()
     }
 
@@ -300,6 +305,7 @@ impl Readings {
             .probe_errors
             .iter()
             .map(move |(probe, (_, error))| unavailable(*probe, None, *error));
+
         let by_broker = self.broker_probe_errors.iter();
         by_cluster.chain(
             by_broker
@@ -367,6 +373,7 @@ impl Readings {
                 is_recent && current.topology.partitions.contains_key(id)
             });
         }
+
         own.note(reading);
         if let Some(topology) = &self.topology {
             let held = topology
@@ -377,6 +384,7 @@ impl Readings {
                 own.retain_replicas(reading.broker, &topology.topology);
             }
         }
+
         self.note_high_watermarks(reading, true);
     }
 
@@ -445,10 +453,12 @@ impl Readings {
         else {
             return;
         };
+
         let waiting: Vec<(PartitionId, Vec<BrokerId>)> = self
             .partitions_that_wait()
             .map(|waiting| (waiting.id, waiting.followers))
             .collect();
+
         // A broker that has failed may only need time to copy records when it returns.
         let runs = |broker: &BrokerId| topology.is_active(*broker);
         self.stuck_followers.retain(|id, followers| {
@@ -480,6 +490,7 @@ impl Readings {
             .filter_map(|(id, followers)| Some((leader(id)?, followers)));
         let pairs = pairs
             .map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
+
         // The log end of a follower can show that writes wait, seconds before the next reading of
         // the leader.
         let waiting = self
@@ -491,6 +502,7 @@ impl Readings {
                 .into_iter()
                 .map(move |follower| (leader, follower))
         });
+
         let runs = |broker| {
             self.topology()
                 .is_some_and(|topology| topology.is_active(broker))
@@ -531,6 +543,7 @@ impl Readings {
             .remove(&(ProbeKind::LogDirs, reading.broker));
         let fresh =
             BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
+
         // Calculated here because log directories are read only every 30 s, but snapshots are taken
         // all the time.
         let growth = self
@@ -546,6 +559,7 @@ impl Readings {
                 &current.topology,
             );
         }
+
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
     }
 
@@ -601,15 +615,18 @@ pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad
             load.partitions_led += 1;
             load.internal_partitions_led += u32::from(topic.is_some_and(|topic| topic.internal));
         }
+
         for replica in &partition.replicas {
             loads.entry(*replica).or_default().replicas += 1;
         }
+
         if partition.isr.len() > 1 {
             for member in &partition.isr {
                 loads.entry(*member).or_default().shared_isrs += 1;
             }
         }
     }
+
     loads
 }
 

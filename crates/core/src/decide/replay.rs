@@ -63,6 +63,7 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
     let mut decisions = Vec::new();
     let mut topics = BTreeMap::new();
     let mut evidence = Vec::new();
+
     for entry in entries
         .iter()
         .filter(|entry| entry.record.incident == Some(question.incident))
@@ -70,6 +71,7 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
         let Body::Decided(decision) = &entry.record.body else {
             continue;
         };
+
         let policy = policies
             .get(&entry.record.policy)
             .ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
@@ -83,8 +85,10 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
                 .iter()
                 .map(|(id, topic)| (*id, topic.name.clone())),
         );
+
         evidence.push((decision.as_ref(), policy));
     }
+
     let (_, first_policy) = evidence
         .first()
         .ok_or(ReplayRefusal::NoDecisions(question.incident))?;
@@ -113,6 +117,7 @@ fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy
             policy.score.promotion.insert(broker, rule);
             continue;
         }
+
         let mut entries = policy.entries();
         let entry = entries
             .iter_mut()
@@ -123,6 +128,7 @@ fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy
         };
         entry.ok_or_else(possible)?.set(written).map_err(invalid)?;
     }
+
     Ok(policy)
 }
 
@@ -143,6 +149,7 @@ fn replayed(
         decision.plan.as_ref().zip(decision.plan_digest),
         reaction,
     );
+
     let (again, plan) = conclude_again(decision, tried);
     let cause = match replay(decision, policy) {
         ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
@@ -154,6 +161,7 @@ fn replayed(
         again,
         leaders: leaders(),
     });
+
     ReplayedDecision {
         record: entry.index,
         wall_ms: entry.record.wall_ms,
@@ -188,6 +196,7 @@ fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLead
             groups.entry((recorded, *again)).or_default().push(id);
         }
     }
+
     let groups = groups.into_iter();
     groups
         .map(|((recorded, again), ids)| OtherLeaders {
@@ -210,6 +219,7 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             what: "the record has neither a finding nor a plan".to_owned(),
         };
     }
+
     if finding != decision.finding {
         let kind = |finding: Option<&Finding>| {
             finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string())
@@ -220,6 +230,7 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             kind(finding.as_ref()),
         );
     }
+
     let digest_again = plan.map(|(_, digest)| digest);
     if digest_again != decision.plan_digest
         || decision.plan.as_ref().map(plan_digest) != decision.plan_digest
@@ -233,6 +244,7 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             short(&digest_again),
         );
     }
+
     if ruling != decision.ruling.as_ref() {
         return differs(
             "the ruling",
@@ -240,6 +252,7 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             format!("{ruling:?}"),
         );
     }
+
     match (&decision.verdict, inaction) {
         (DecidedAction::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => differs(
             "the reason for not acting",
@@ -288,6 +301,7 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Reme
         Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
         Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
     };
+
     match planned {
         Err(reason) => Remedy::NoPlan(Inaction::NoPlan(reason)),
         Ok(plan) => apply_guard(plan, None, snapshot, policy),

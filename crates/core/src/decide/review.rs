@@ -42,6 +42,7 @@ pub fn user_message(brief: &ReviewBrief) -> String {
         Some(check) => rule_check_lines(check),
         None => vec![format!("Plan: {}.", changes.join(", then "))],
     };
+
     let statements = StatementId::first(brief.statements.len()).zip(&brief.statements);
     lines.extend(statements.map(|(id, statement)| format!("{id} {}", statement.text(&name))));
     lines.join(
@@ -63,6 +64,7 @@ fn rule_check_lines(check: &RuleCheck) -> Vec<String> {
         "Plan:".to_owned(),
     ]);
     lines.extend(check.plan.iter().map(|line| quoted(line)));
+
     lines.extend(
         check
             .reason

@@ -105,12 +105,14 @@ impl<'a> LeaderScorer<'a> {
                 )
             })
             .collect();
+
         let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
         for candidate in brokers.values() {
             if let Some(rack) = &candidate.rack {
                 *leaders_by_rack.entry(rack.clone()).or_default() += candidate.leaders;
             }
         }
+
         let is_topology_stale = snapshot.topology_age > policy.limits.topology_age_max;
         let even_share = even_share(&brokers);
         Self {
@@ -161,11 +163,13 @@ impl<'a> LeaderScorer<'a> {
                     CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive))
                 }
             };
+
             Candidate {
                 broker: *broker,
                 result,
             }
         };
+
         partition.replicas.iter().enumerate().map(judge)
     }
 
@@ -196,6 +200,7 @@ impl<'a> LeaderScorer<'a> {
                 .map(|registration| registration.state);
             matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
         };
+
         partition
             .replicas
             .iter()
@@ -222,18 +227,21 @@ impl<'a> LeaderScorer<'a> {
         if !in_sync(broker, partition) {
             return Some(Ineligible::NotInIsr);
         }
+
         let candidate = self.brokers.get(&broker);
         if let Some(ineligible) = candidate.map_or(Some(Ineligible::NotActive), |candidate| {
             candidate.ineligible
         }) {
             return Some(ineligible);
         }
+
         let Some(end) = end else {
             return Some(Ineligible::LogEndUnknown);
         };
         if reassigning {
             return Some(Ineligible::Reassigning);
         }
+
         // A replica with a higher epoch has taken part in an election that is missing in this
         // metadata.
         let is_outdated = end
@@ -263,6 +271,7 @@ impl<'a> LeaderScorer<'a> {
             0 => 0,
             more => excess_permille(candidate.coordinators + more, self.even_share.coordinators),
         };
+
         let load_permille = excess_permille(candidate.leaders + 1, self.even_share.per_broker);
         let rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
             let current = self.leaders_by_rack.get(rack).copied().unwrap_or_default();
@@ -275,6 +284,7 @@ impl<'a> LeaderScorer<'a> {
                     .unwrap_or_default(),
             )
         });
+
         let round_down = |part: u32| part - part % ROUNDING_PERMILLE;
         let mut score = Score {
             promotion: candidate.promotion,
@@ -290,6 +300,7 @@ impl<'a> LeaderScorer<'a> {
             weighted_permille: 0,
             position: u16::try_from(position).unwrap_or(u16::MAX),
         };
+
         score.weighted_permille = weighted(&score);
         score
     }
@@ -355,6 +366,7 @@ fn weighted(score: &Score) -> u32 {
         ),
         (score.health_permille, HEALTH_WEIGHT),
     ];
+
     let weight: u32 = parts.iter().map(|(_, weight)| weight).sum();
     parts
         .iter()
@@ -378,6 +390,7 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
         .values()
         .filter(|candidate| candidate.ineligible.is_none())
         .collect();
+
     // Do not count the partitions of the snapshot. A record contains only the affected ones, and a
     // replay would differ.
     let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
@@ -389,9 +402,11 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     {
         *per_rack.entry(rack.clone()).or_default() += 1;
     }
+
     for members in per_rack.values_mut() {
         *members = (*members * total).div_ceil(count);
     }
+
     let bytes_in = brokers
         .values()
         .filter_map(|candidate| candidate.bytes_in)
@@ -401,6 +416,7 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
         .map(|candidate| candidate.coordinators)
         .sum();
     let share = |of: u64| of.div_ceil(count);
+
     EvenShare {
         per_broker: share(total),
         bytes_in: share(bytes_in),
@@ -424,12 +440,14 @@ fn broker_candidate(
     let failed_rack = failed
         .first()
         .and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
+
     let configured = policy
         .score
         .promotion
         .get(&broker)
         .copied()
         .unwrap_or(PromotionRule::Neutral);
+
     // A suspected broker may be the only one left.
     let promotion = match (snapshot.may_lead(broker), configured) {
         (Eligibility::AfterTrial | Eligibility::AfterApproval, _) => Promotion::LastResort,

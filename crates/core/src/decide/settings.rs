@@ -49,6 +49,7 @@ fn insert(fields: &mut Map<String, Value>, path: &str, leaf: Value) -> Result<()
         fields.insert(path.to_owned(), leaf);
         return Ok(());
     };
+
     match fields
         .entry(head)
         .or_insert_with(|| Value::Object(Map::new()))
@@ -102,6 +103,7 @@ mod tests {
             .change
             .owners
             .insert("orders.v1*".to_owned(), TopicOwner::Strimzi);
+
         let settings = policy.settings();
         assert_eq!(
             settings.get("detect.timeout_ms").map(String::as_str),
@@ -111,6 +113,7 @@ mod tests {
             settings.get("score.promotion.3").map(String::as_str),
             Some("\"never\"")
         );
+
         assert_eq!(Policy::from_settings(&settings), Ok(policy));
     }
 

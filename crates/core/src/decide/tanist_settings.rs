@@ -54,6 +54,7 @@ pub fn plan_tanist_change(
         }
         _ => return None,
     };
+
     let running = changes
         .iter()
         .find(|(_, change)| change.is_active())
@@ -64,6 +65,7 @@ pub fn plan_tanist_change(
             if ends_failover && let Some(change) = running {
                 return Err(ChangeRefusal::ChangeIsRunning { change });
             }
+
             let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
                 && new.risk != Risk::None
                 && new.policy.act.fast_failover != FastFailover::Never;
@@ -76,6 +78,7 @@ pub fn plan_tanist_change(
                 from: own(name),
                 to: new.value,
             };
+
             Ok(ChangePlan {
                 request: request.clone(),
                 risk: new.risk,
@@ -114,6 +117,7 @@ fn plan_value(
         if value == changed.get(name).map(|now| now.value.clone()) {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         // Only admins can request this, and lost tokens must end at once.
         return Ok(NewValue {
             value,
@@ -121,12 +125,14 @@ fn plan_value(
             risk: Risk::None,
         });
     }
+
     let Some(setting) = tanist_setting(name) else {
         return Err(unknown_setting(
             name,
             TANIST_SETTINGS.iter().map(|setting| setting.name),
         ));
     };
+
     let before = with_changed_settings(file, changed);
     let mut policy = before.clone();
     set(&mut policy, name, value.unwrap_or(&value_of(file, name))).map_err(invalid)?;
@@ -135,6 +141,7 @@ fn plan_value(
     if old == new && (value.is_some() || !changed.contains_key(name)) {
         return Err(ChangeRefusal::NothingToChange);
     }
+
     let risk = match setting.bolder {
         BolderValue::Higher if amount(&old) < amount(&new) => Risk::Reversible,
         BolderValue::Lower if amount(&new) < amount(&old) => Risk::Reversible,
@@ -205,6 +212,7 @@ fn amount(value: &str) -> u128 {
             FastFailover::Always => 2,
         })
     };
+
     let bytes = || parse_bytes(value).and_then(|bytes| bytes.try_into().ok());
     let span = || {
         humantime::parse_duration(value)
@@ -291,6 +299,7 @@ mod tests {
                 "{}",
                 setting.name
             );
+
             assert!(
                 setting.name == MODE || amount(&plain(&entry.value)) > 0,
                 "{}",
@@ -327,9 +336,11 @@ mod tests {
             ("detect.timeout", None, "NothingToChange"),
             ("act.fence.heartbeat", Some("true"), "unknown"),
         ];
+
         for (name, value, expected) in cases {
             assert_eq!(plan(&[], name, value), expected, "{name}={value:?}");
         }
+
         let before = [("act.mode", "auto"), ("detect.timeout", "5s")];
         assert_eq!(plan(&before, "act.mode", None), "auto -> file, None");
         assert_eq!(
@@ -353,6 +364,7 @@ mod tests {
             rules("One.\r\n\r\nTwo."),
             r#"["Old."] -> ["One.","Two."], Costly"#
         );
+
         assert_eq!(rules("[]"), r#"["Old."] -> [], Costly"#);
         for invalid in [
             "",
@@ -384,6 +396,7 @@ mod tests {
             plan(&[("api.roles.olga", "approver")], "api.roles.olga", None),
             "approver -> file, None"
         );
+
         assert_eq!(plan(&[], "api.tokens.olga", None), "NothingToChange");
         assert!(plan(&[], "api.tokens.olga", Some("secret")).contains("tanist people token"));
     }

@@ -35,6 +35,7 @@ pub fn throttled_copies(
         if named.iter().all(|replicas| replicas.is_empty()) {
             continue;
         }
+
         for (id, partition) in topology
             .partitions_of(*topic)
             .filter(|(id, _)| !is_planned(id))
@@ -42,6 +43,7 @@ pub fn throttled_copies(
             let Some(leader) = partition.leader else {
                 continue;
             };
+
             let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
             let growth = readings
                 .log_dirs
@@ -53,6 +55,7 @@ pub fn throttled_copies(
                 .iter()
                 .copied()
                 .filter(|broker| !partition.isr.contains(broker));
+
             for follower in behind.filter(|broker| topology.is_active(*broker)) {
                 let missing = size(leader)
                     .unwrap_or(0)
@@ -71,6 +74,7 @@ pub fn throttled_copies(
                     else {
                         continue;
                     };
+
                     let copies = limits.entry((broker, rate)).or_default();
                     copies.bytes_per_s = bytes_per_s;
                     copies.missing_bytes = copies.missing_bytes.saturating_add(missing);
@@ -80,6 +84,7 @@ pub fn throttled_copies(
             }
         }
     }
+
     let slow: Vec<(BrokerId, Option<Duration>, LimitedCopies)> = limits
         .into_iter()
         .map(|((broker, _), copies)| (broker, copies.takes(), copies))
@@ -89,6 +94,7 @@ pub fn throttled_copies(
         .iter()
         .flat_map(|(.., copies)| copies.partitions.iter().copied())
         .collect();
+
     Some(ThrottledCopies {
         partitions: partitions.into_iter().collect(),
         brokers: slow.iter().map(|(broker, ..)| *broker).collect(),
@@ -143,6 +149,7 @@ mod tests {
                 [(partition(0), bytes)].into(),
             )
         };
+
         readings.note_log_dirs(&reading(1, 10, 800 * GB - 10 * written));
         readings.note_log_dirs(&reading(1, 20, 800 * GB));
         readings.note_log_dirs(&reading(2, 20, 0));
@@ -171,6 +178,7 @@ mod tests {
             None,
             "another replica is throttled"
         );
+
         assert_eq!(days(copies("5000000", "*", 0)), None, "less than two days");
         assert_eq!(
             days(copies("5000000", "*", 4_500_000)),

@@ -42,6 +42,7 @@ pub(super) fn group(
             groups.push(vec![finding]);
             continue;
         };
+
         // The plan for a gray failure can need an approval, for which a dead neighbour must not
         // wait.
         let gray_kind = finding.kind.is_gray().then_some(finding.kind);
@@ -52,10 +53,12 @@ pub(super) fn group(
             .iter()
             .chain([&finding])
             .filter_map(|member| snapshot.loads.get(&member.broker));
+
         let partitions: u32 = loads.map(|load| load.shared_isrs).sum();
         if !group.is_empty() && partitions > PARTITIONS_MAX {
             groups.push(std::mem::take(group));
         }
+
         group.push(finding);
     }
 
@@ -82,6 +85,7 @@ fn can_share_plan(finding: &Finding, remedy: Remedy, snapshot: &Snapshot, policy
     let Some(outage) = snapshot.outage(broker) else {
         return true;
     };
+
     // The record of a decision about another broker has this broker's load, but not its partitions.
     let is_back_in_isr = outage.removed_from_isr.len()
         > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);

@@ -140,6 +140,7 @@ impl BrokerTracker {
             | Fact::LateAnswer(_)
             | Fact::Unavailable { .. } => {}
         }
+
         let update = self.apply_reachability(at, affected, &before, Vec::new());
         TrackerUpdate {
             changed: update.changed || report_now,
@@ -153,6 +154,7 @@ impl BrokerTracker {
         for connection in self.connections.values_mut() {
             connection.tick(now, &self.policy);
         }
+
         let (unreachable, all) = self.count_unreachable();
         self.local_health.tick(now, unreachable, all);
         let mut probes = self.probe_client_traffic(now);
@@ -166,6 +168,7 @@ impl BrokerTracker {
                 },
             )
         });
+
         let gray = self.gray_failures.tick(now, signs, &self.readings);
         probes.extend(gray.probes);
         let update = self.apply_reachability(now, AffectedBrokers::All, &before, probes);
@@ -185,6 +188,7 @@ impl BrokerTracker {
                 due.push((*broker, partitions_to_probe(check)));
             }
         }
+
         due.into_iter()
             .map(|(broker, partitions)| ProbeRequest::Offsets {
                 excluded: self.brokers_to_skip(broker),
@@ -235,6 +239,7 @@ impl BrokerTracker {
         else {
             return;
         };
+
         for broker in topology.brokers.keys() {
             let connection = connection_entry(&mut self.connections, *broker, at);
             let load = loads.get(broker).copied().unwrap_or_default();
@@ -244,6 +249,7 @@ impl BrokerTracker {
             self.metadata_lags
                 .note_shared_isrs(*broker, load.shared_isrs);
         }
+
         // Forget brokers that are neither registered nor in any replica list, unless they still
         // answer.
         self.connections.retain(|broker, connection| {
@@ -271,6 +277,7 @@ impl BrokerTracker {
                 probes,
             };
         }
+
         let reachabilities: Vec<(BrokerId, Reachability)> = self
             .affected_connections(affected)
             .map(|(broker, connection)| (*broker, connection.reachability()))
@@ -288,6 +295,7 @@ impl BrokerTracker {
                 probes.push(ProbeRequest::Ping(broker));
             }
         }
+
         TrackerUpdate {
             changed: !self.is_unchanged(at, affected, before),
             probes,
@@ -310,6 +318,7 @@ impl BrokerTracker {
                 partitions: partitions_to_probe(&check),
             });
         }
+
         self.traffic_checks.insert(broker, check);
         // Only metadata that is requested from now on shows whether the broker has shut down or
         // crashed.
@@ -332,6 +341,7 @@ impl BrokerTracker {
                 (None, Some(ago)) => seen.healthy_for.map(|healthy_for| healthy_for.min(ago)),
                 (None, None) => seen.healthy_for,
             };
+
             (
                 *broker,
                 BrokerObservation {
@@ -341,6 +351,7 @@ impl BrokerTracker {
                 },
             )
         };
+
         Report {
             local_health: self.local_health.score(),
             reaches_controller: self

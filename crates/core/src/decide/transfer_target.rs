@@ -80,6 +80,7 @@ mod tests {
             Some(UnfitToLead::ControllerUnreachable),
             "the missing controller matters more"
         );
+
         assert_eq!(reason(4, Some(0)), Some(UnfitToLead::Unhealthy));
         let denied = LeaderFitness {
             changes_denied: ChangesDenied::Yes,
@@ -102,6 +103,7 @@ mod tests {
             .into();
             transfer_target(NodeId(1), &fitness_by_node, &Limits::default())
         };
+
         assert_eq!(
             target(fitness(0, Some(900)), fitness(0, Some(0))),
             Some(NodeId(2))
@@ -114,6 +116,7 @@ mod tests {
             target(fitness(4, Some(0)), fitness(3, Some(0))),
             Some(NodeId(3))
         );
+
         assert_eq!(target(fitness(0, Some(1001)), fitness(0, None)), None);
         let denied = LeaderFitness {
             changes_denied: ChangesDenied::Yes,

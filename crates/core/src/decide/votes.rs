@@ -71,6 +71,7 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
         needed: votes_needed(snapshot),
         unreachable_for,
     };
+
     for (_, vote) in votes_on(broker, unreachable_for, snapshot, policy) {
         votes.unreachable += usize::from(vote.ballot == Ballot::Unreachable);
         votes.refused += usize::from(
@@ -81,6 +82,7 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
             vote.ballot,
             Ballot::Abstained | Ballot::NoVote | Ballot::NoReport
         );
+
         votes.reachable +=
             usize::from(counts && vote.reachability == Some(Reachability::Reachable));
         let answers = matches!(
@@ -93,6 +95,7 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
         );
         votes.abstaining += usize::from(vote.ballot == Ballot::Abstained);
     }
+
     votes
 }
 
@@ -125,6 +128,7 @@ pub(super) fn votes_on(
         let Some(received) = snapshot.reports.get(node) else {
             return without_observation(Ballot::NoReport, Duration::ZERO);
         };
+
         match counted_observation(broker, received, &policy.limits) {
             Ok(observation) => Vote {
                 ballot: ballot(observation, received.age, unreachable_for),
@@ -136,6 +140,7 @@ pub(super) fn votes_on(
             Err(ballot) => without_observation(ballot, received.age),
         }
     };
+
     snapshot.voters.iter().map(move |node| (*node, vote(node)))
 }
 
@@ -212,6 +217,7 @@ pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
     };
     let known = |metadata_lag: &MetadataLag| metadata_lag.state != MetadataLagState::Unknown;
     let mut best = MetadataLag::default();
+
     for metadata_lag in relevant().map(|observation| observation.metadata_lag) {
         if (known(&best), best.records_since_unreachable)
             < (known(&metadata_lag), metadata_lag.records_since_unreachable)
@@ -219,6 +225,7 @@ pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
             best = metadata_lag;
         }
     }
+
     CatchUpResult {
         state: best.state,
         records_since_unreachable: best.records_since_unreachable,
@@ -263,6 +270,7 @@ pub(super) fn caught_up_since_failure(
         .or(records.last())
         .copied()
         .unwrap_or(catch_up.records_since_unreachable);
+
     catch_up.state == MetadataLagState::CaughtUp && since > 0
 }
 

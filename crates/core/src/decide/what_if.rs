@@ -91,6 +91,7 @@ impl<'a> DryRun<'a> {
                 .now
                 .accepts_writes()
         };
+
         let stopped: Vec<PartitionId> = topology
             .partitions_with_topics()
             .filter(has_stopped)
@@ -100,6 +101,7 @@ impl<'a> DryRun<'a> {
             (MissingData::Topology, UnknownFact::Metadata),
             (MissingData::MinIsr, UnknownFact::MinIsr),
         ];
+
         let basis = ForecastBasis {
             wall_ms: cluster.wall_ms,
             mode: cluster.policy.mode,
@@ -110,6 +112,7 @@ impl<'a> DryRun<'a> {
                 .map(|(_, fact)| fact)
                 .collect(),
         };
+
         Self {
             cluster,
             topology,
@@ -133,6 +136,7 @@ impl<'a> DryRun<'a> {
             .keys()
             .copied()
             .filter(|broker| !self.is_down(*broker));
+
         // If all brokers are in one rack, nothing is left without it.
         let targets: Vec<_> = working
             .map(FailureTarget::Broker)
@@ -142,6 +146,7 @@ impl<'a> DryRun<'a> {
                 BTreeSet::new()
             })
             .collect();
+
         let total = |topics: &TopicCounts| topics.values().copied().fold(0, u32::saturating_add);
         let mut failures = Vec::new();
         for (done, target) in targets.iter().enumerate() {
@@ -160,6 +165,7 @@ impl<'a> DryRun<'a> {
                 reaction: view.reaction().cloned(),
             }));
         }
+
         failures.sort_by_key(|failure| {
             let holds_back = !failure
                 .reaction
@@ -172,6 +178,7 @@ impl<'a> DryRun<'a> {
                 failure.leaders,
             ))
         });
+
         SingleFailuresView {
             fault,
             basis: self.basis.clone(),
@@ -205,6 +212,7 @@ impl<'a> DryRun<'a> {
             |id: &&PartitionId| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone()));
         let mut of_each_topic: Vec<&PartitionId> = affected.iter().copied().collect();
         of_each_topic.dedup_by_key(|id| id.topic);
+
         Ok(WhatIfView {
             fault: failure.fault,
             basis: self.basis.clone(),
@@ -263,6 +271,7 @@ impl<'a> DryRun<'a> {
             .difference(silent_controllers)
             .filter(|id| !fails(id))
             .count();
+
         let are_brokers = controllers
             .iter()
             .any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
@@ -300,6 +309,7 @@ impl<'a> DryRun<'a> {
             let Some(partition) = self.topology.partitions.get(id) else {
                 continue;
             };
+
             let leader = self.leader_after(failure, changed.get(id).unwrap_or(partition));
             if partition
                 .leader
@@ -307,11 +317,13 @@ impl<'a> DryRun<'a> {
             {
                 aftermath.leaders.insert(*id, leader);
             }
+
             let row = (id, partition, self.topology.topics.get(&id.topic));
             if let Some(consequence) = self.consequence(failure, row, leader) {
                 aftermath.forecast.add(*id, consequence);
             }
         }
+
         aftermath
     }
 
@@ -322,6 +334,7 @@ impl<'a> DryRun<'a> {
         if !failure.brokers.contains(&leader) || !failure.fault.stops_process() {
             return Some(leader);
         }
+
         let working = || {
             partition
                 .replicas
@@ -331,6 +344,7 @@ impl<'a> DryRun<'a> {
         let first_of = |members: &BTreeSet<BrokerId>| {
             working().find(|broker| members.contains(broker)).copied()
         };
+
         match failure.controllers {
             ControllersAfter::LoseMajority => None,
             ControllersAfter::KeepMajority
@@ -353,6 +367,7 @@ impl<'a> DryRun<'a> {
         if !partition.isr.iter().copied().any(fails) {
             return None;
         }
+
         let present = self.cluster.failures.outlook(self.topology, row);
         let then = match (failure.fault, leader.is_some_and(fails)) {
             // Without the controllers, no broker leaves an ISR.
@@ -374,6 +389,7 @@ impl<'a> DryRun<'a> {
                 );
             }
         };
+
         (then < present.settled).then_some(Consequence::Worse(then))
     }
 
@@ -394,6 +410,7 @@ impl<'a> DryRun<'a> {
         else {
             return None;
         };
+
         let isolates = matches!(
             failure.fault,
             BrokerFailure::Hang | BrokerFailure::DiskStalled
@@ -404,6 +421,7 @@ impl<'a> DryRun<'a> {
                 .values()
                 .all(|leader| leader.is_some_and(|leader| leader != *broker))
             && !self.hosted.keys().any(|other| self.is_down(*other));
+
         isolates.then_some(limits.after)
     }
 
@@ -426,6 +444,7 @@ impl<'a> DryRun<'a> {
                 .iter()
                 .filter_map(|decision| snapshot.loads.get(&decision.broker))
         };
+
         let waits = loads().any(|load| {
             load.partitions_led > 0 || load.shared_isrs > 0 && failure.fault.stops_copying()
         });
@@ -435,9 +454,11 @@ impl<'a> DryRun<'a> {
                 .iter()
                 .map(|decision| &decision.conclusion.reaction)
         };
+
         let is_held = |reaction: &ActionSummary| {
             matches!(reaction, ActionSummary::DoesNotAct(Inaction::Held(_)))
         };
+
         // The time is that of the slowest partition that works in the end.
         let stopped: BTreeSet<_> = with_tanist
             .forecast
@@ -449,6 +470,7 @@ impl<'a> DryRun<'a> {
             .decisions
             .iter()
             .flat_map(|decision| &decision.left_in_isr);
+
         let waits_for_kafka = left_in_isr
             .flat_map(|left| left.partitions.iter())
             .any(|id| !stopped.contains(&id));
@@ -463,6 +485,7 @@ impl<'a> DryRun<'a> {
             timeout: policy.detect.timeout,
             isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };
+
         (waits && failure.controllers != ControllersAfter::LoseMajority)
             .then(|| factors.outlook(failure.fault))
     }
@@ -490,6 +513,7 @@ impl<'a> DryRun<'a> {
                 .or_default()
                 .push(*id);
         }
+
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.sort_by_key(|(_, partitions)| {
             (Reverse(partitions.len()), partitions.first().copied())
@@ -527,6 +551,7 @@ impl<'a> DryRun<'a> {
                 false => BrokerFate::Works,
             };
             let rack = registration.rack.clone();
+
             forecasts.push(BrokerForecast {
                 broker: *broker,
                 rack,
@@ -536,6 +561,7 @@ impl<'a> DryRun<'a> {
                 with_tanist,
             });
         }
+
         forecasts
     }
 
@@ -556,6 +582,7 @@ impl<'a> DryRun<'a> {
                 &mut loads,
             );
         }
+
         let led = loads.into_iter().map(|(broker, load)| {
             (
                 broker,
@@ -565,6 +592,7 @@ impl<'a> DryRun<'a> {
                 },
             )
         });
+
         led.collect()
     }
 
@@ -579,6 +607,7 @@ impl<'a> DryRun<'a> {
         let Some(from) = from.filter(|from| Some(*from) != to) else {
             return;
         };
+
         let bytes = self
             .cluster
             .snapshot
@@ -591,6 +620,7 @@ impl<'a> DryRun<'a> {
                 .get(&id.topic)
                 .is_some_and(|topic| topic.internal),
         );
+
         if let Some(load) = loads.get_mut(&from) {
             load.partitions_led = load.partitions_led.saturating_sub(1);
             load.internal_partitions_led = load.internal_partitions_led.saturating_sub(internal);
@@ -604,6 +634,7 @@ impl<'a> DryRun<'a> {
             };
             load.bytes_in_per_sec = load.bytes_in_per_sec.map(rest);
         }
+
         if let Some(load) = to.and_then(|to| loads.get_mut(&to)) {
             load.partitions_led = load.partitions_led.saturating_add(1);
             load.internal_partitions_led = load.internal_partitions_led.saturating_add(internal);

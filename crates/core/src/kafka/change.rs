@@ -87,6 +87,7 @@ impl<N: Network> StepSender<N> {
         let mut ready = Vec::new();
         let mut done = Vec::new();
         let mut skipped = Vec::new();
+
         for change in changes {
             match replica_state(change, &topology, &ongoing) {
                 ReplicaState::AsPlanned => ready.push(change),
@@ -94,9 +95,11 @@ impl<N: Network> StepSender<N> {
                 ReplicaState::Changed => skipped.push((StepRefusal::Stale, change.partition)),
             }
         }
+
         if ready.is_empty() && done.is_empty() {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
+
         if !ready.is_empty() {
             let keeps_factor = ready
                 .iter()
@@ -110,6 +113,7 @@ impl<N: Network> StepSender<N> {
             } else {
                 ReplicationFactorChange::Allowed
             };
+
             let request = Request::Reassign {
                 reassignments: ready.iter().map(reassignment).collect(),
                 factor_change,
@@ -121,8 +125,10 @@ impl<N: Network> StepSender<N> {
                 ready.iter().map(|change| change.partition),
                 &refused,
             ));
+
             skipped.extend(refused);
         }
+
         Ok(step_status(&done, &skipped))
     }
 
@@ -141,6 +147,7 @@ impl<N: Network> StepSender<N> {
             partition,
             replicas: None,
         };
+
         let reassignments: Vec<Reassignment> = wanted
             .iter()
             .filter(|id| ongoing.contains_key(id))
@@ -149,6 +156,7 @@ impl<N: Network> StepSender<N> {
         if reassignments.is_empty() {
             return Ok(step_status(&wanted.iter().collect::<Vec<_>>(), &[]));
         }
+
         let request = Request::Reassign {
             reassignments,
             factor_change: ReplicationFactorChange::Forbidden,
@@ -173,6 +181,7 @@ impl<N: Network> StepSender<N> {
                 .or_default()
                 .insert(change.name.clone(), change.to.clone());
         }
+
         let mut preference = PeerPreference::default();
         let mut refused = BTreeSet::new();
         let topics: BTreeSet<TopicId> = settings.keys().filter_map(|owner| owner.topic()).collect();
@@ -192,6 +201,7 @@ impl<N: Network> StepSender<N> {
                 }
             }
         }
+
         let mut requests = Vec::new();
         // A broker accepts only its own settings.
         for (owner, values) in
@@ -202,6 +212,7 @@ impl<N: Network> StepSender<N> {
             };
             requests.push((vec![broker], NewSettings::from([(owner, values)])));
         }
+
         while !settings.is_empty() {
             let later = settings
                 .keys()
@@ -211,6 +222,7 @@ impl<N: Network> StepSender<N> {
             let now = std::mem::replace(&mut settings, later.unwrap_or_default());
             requests.push((self.peers_for_changes(&preference), now));
         }
+
         let requests = requests
             .into_iter()
             .map(|(peers, some)| self.send_to(peers, Request::AlterSettings(some), lease));
@@ -237,6 +249,7 @@ impl<N: Network> StepSender<N> {
         if count != expected {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
+
         self.send(
             Request::CreatePartitions {
                 topic,
@@ -247,6 +260,7 @@ impl<N: Network> StepSender<N> {
             lease,
         )
         .await?;
+
         Ok(step_status(&added, &[]))
     }
 }
@@ -267,6 +281,7 @@ fn replica_state(
     let Some(partition) = fresh.partitions.get(&change.partition) else {
         return ReplicaState::Changed;
     };
+
     if let Some(ongoing) = ongoing.get(&change.partition) {
         let target = ongoing
             .replicas
@@ -278,6 +293,7 @@ fn replica_state(
             ReplicaState::Changed
         };
     }
+
     match &partition.replicas {
         replicas if *replicas == change.to => ReplicaState::AlreadyDone,
         replicas if *replicas == change.from => ReplicaState::AsPlanned,
@@ -333,6 +349,7 @@ fn combine_results(
             Err(other) => error = Some(other),
         }
     }
+
     match (error, refusal) {
         (Some(error @ ApplyError::Unanswered(_)), _) => Err(error),
         (Some(error), _) if has_changed => Err(ApplyError::Unanswered(format!(
@@ -407,6 +424,7 @@ mod tests {
             elr: BTreeSet::new(),
             reassigning: false,
         };
+
         let fresh = Topology {
             partitions: [(PARTITION, partition)].into(),
             ..Topology::default()
@@ -423,6 +441,7 @@ mod tests {
                 },
             )
         });
+
         replica_state(&change, &fresh, &ongoing.into_iter().collect())
     }
 
@@ -440,6 +459,7 @@ mod tests {
             AlreadyDone,
             "the new replicas are being copied"
         );
+
         assert_eq!(
             state(&[1, 2], Some(([1, 4, 2], 2))),
             Changed,
@@ -462,6 +482,7 @@ mod tests {
             ];
             Ok(Reply::SettingResults(owners.into()))
         };
+
         let refused = || {
             Err(ApplyError::Refused(
                 StepRefusal::InvalidSetting,
@@ -495,6 +516,7 @@ mod tests {
                 Err(error) => format!("{name}: {error}\n"),
             });
         }
+
         expect![[r#"
             done: done except []
             partly: done except [ChangeDenied]

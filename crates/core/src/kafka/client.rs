@@ -140,6 +140,7 @@ impl<N: Network> Client<N> {
                 .call(&connection, Request::DescribeCluster, within)
                 .await
         };
+
         let mut replies: FuturesUnordered<_> =
             (0..self.network.bootstrap_count()).map(ask).collect();
         let mut last_error = ProbeError::NoAnswer;
@@ -154,6 +155,7 @@ impl<N: Network> Client<N> {
                 Err(error) => last_error = error.cause.into(),
             }
         }
+
         Err(last_error)
     }
 

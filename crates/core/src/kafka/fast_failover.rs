@@ -67,6 +67,7 @@ impl<N: Network> StepSender<N> {
         let client = Arc::clone(&self.client);
         let connection = Arc::clone(&forwarder.connection);
         let behind = self.request_behind(&partitions);
+
         let mut behind = async move {
             client
                 .network
@@ -79,6 +80,7 @@ impl<N: Network> StepSender<N> {
             .client
             .network
             .call(&forwarder.connection, request, within);
+
         let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
         if let Err(CallError {
             may_have_arrived: false,
@@ -88,6 +90,7 @@ impl<N: Network> StepSender<N> {
         {
             return Err(ApplyError::Unreachable(message));
         }
+
         let is_waiting = answer_behind.is_none();
         let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions))
         else {
@@ -100,6 +103,7 @@ impl<N: Network> StepSender<N> {
                 partitions,
                 held_by: BTreeSet::from([forwarder.broker]),
             };
+
             *open_request = Some(open.clone());
             self.selector().timed_out(&forwarder.broker);
             self.client
@@ -113,11 +117,13 @@ impl<N: Network> StepSender<N> {
                 };
                 self.client.network.spawn(keep_connection.boxed());
             }
+
             return Err(ApplyError::Unanswered(format!(
                 "{} has not answered the failover",
                 forwarder.broker
             )));
         };
+
         if !removals.in_progress.is_empty() {
             let partitions = removals.in_progress.iter().copied().collect();
             *open_request = Some(OpenRequest {
@@ -125,6 +131,7 @@ impl<N: Network> StepSender<N> {
                 held_by: BTreeSet::new(),
             });
         }
+
         let unmoved = removals
             .cancelled
             .into_iter()
@@ -135,6 +142,7 @@ impl<N: Network> StepSender<N> {
                 .into_iter()
                 .map(|id| (id, StepRefusal::NotConfirmed)),
         );
+
         let refused = refused_partitions(answer, &partitions)?
             .into_iter()
             .map(|(why, id)| (id, why));
@@ -190,6 +198,7 @@ impl<N: Network> StepSender<N> {
         else {
             return Ok(());
         };
+
         let request = Request::CheckReplica {
             partition: partition.id,
             broker: failed,
@@ -212,6 +221,7 @@ impl<N: Network> StepSender<N> {
             }) => Some(code),
             Ok(_) | Err(_) => None,
         };
+
         match code {
             Some(ResponseError::InvalidReplicationFactor) => Ok(()),
             Some(ResponseError::UnknownTopicOrPartition) => {
@@ -270,6 +280,7 @@ fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) ->
         }) if is_denial(code) => {}
         Ok(_) | Err(_) => return None,
     }
+
     Some(removals)
 }
 

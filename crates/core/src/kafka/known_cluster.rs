@@ -89,6 +89,7 @@ impl KnownCluster {
             .brokers
             .iter_mut()
             .filter(|(_, broker)| broker.tasks.is_empty());
+
         unwatched
             .map(|(id, broker)| (*id, std::array::from_fn(|_| take(broker))))
             .collect()
@@ -287,6 +288,7 @@ impl KnownCluster {
                 Arc::make_mut(&mut reassigning).insert(*id);
             }
         }
+
         reassigning
     }
 }

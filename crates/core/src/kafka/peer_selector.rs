@@ -109,6 +109,7 @@ mod tests {
             [3, 4, 1, 2],
             "an answered probe does not prove that changes work"
         );
+
         assert_eq!(
             selector.by_preference(vec![1, 2, 3, 4], &[1, 4]),
             [1, 4, 3, 2]
@@ -142,6 +143,7 @@ mod tests {
             [0, 1, 2].map(|attempt| queried(attempt, &[])),
             [[1, 2], [3, 4], [5, 1]]
         );
+
         assert_eq!(
             [0, 1, 2].map(|attempt| queried(attempt, &[4])),
             [[1, 2], [3, 5], [5, 1]]
@@ -151,6 +153,7 @@ mod tests {
             [3, 4],
             "silent brokers are asked if no other is left"
         );
+
         assert!(candidate_brokers(Vec::<i32>::new(), rotation_offset(1), |_| true).is_empty());
     }
 }

@@ -47,6 +47,7 @@ impl ReadyPartition {
             second_order(&self.replicas, failed),
             self.replicas.clone(),
         ];
+
         lists.map(|replicas| Reassignment {
             partition: self.id,
             replicas: Some(replicas),
@@ -115,6 +116,7 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
                 result.skipped.push((StepRefusal::Stale, id));
                 continue;
             };
+
             match classify_move(moved, action, partition) {
                 MoveStatus::AlreadyDone => result.already_done.push(id),
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
@@ -131,6 +133,7 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
             }
         }
     }
+
     result
 }
 
@@ -149,11 +152,13 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
     if is_ordered && moved.is_elected_in(partition) {
         return MoveStatus::AlreadyDone;
     }
+
     // If the ISR is empty, an ELR member can lead. Metadata does not show the ELR, so the
     // controller decides. It returns error 80 if the new leader is not eligible.
     let is_clean = partition.isr.contains(&moved.new_leader) || partition.isr.is_empty();
     let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
         && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
+
     // Kafka would drop the broker from the replicas if their order stayed the same. And if the
     // request arrived late, it would drop each replica that is out of sync now.
     let is_possible = match action {
@@ -184,6 +189,7 @@ mod tests {
                 min_isr: None,
             },
         );
+
         let partition = Partition {
             leader: (leader > 0).then_some(BrokerId(leader)),
             leader_epoch: LeaderEpoch(epoch),
@@ -211,6 +217,7 @@ mod tests {
             new_replicas: [2, 1, 3].map(BrokerId).to_vec(),
             new_leader: BrokerId(2),
         }];
+
         let action = match removed {
             Some(broker) => Action::RemoveFromIsr {
                 broker: BrokerId(broker),
@@ -273,8 +280,10 @@ mod tests {
                 check(removed, &cluster([1, 2, 3], &[1, 3], 1, 5)),
                 "changed"
             );
+
             assert_eq!(check(removed, &Topology::default()), "changed");
         }
+
         assert_eq!(
             check(Some(1), &cluster([1, 2, 3], &[2, 3], 2, 6)),
             "changed",
@@ -285,6 +294,7 @@ mod tests {
             "changed",
             "b3 has left the ISR"
         );
+
         assert_eq!(
             check(Some(1), &cluster([2, 1, 3], &[1, 2, 3], 1, 5)),
             "changed",
@@ -319,11 +329,13 @@ mod tests {
                 new_leader,
                 is_ordered: false,
             };
+
             let lists = ready
                 .without(BrokerId(1))
                 .map(|change| change.replicas.unwrap());
             assert_eq!(lists, expected.map(ids));
         };
+
         check(&[3, 1], [&[3], &[1, 3], &[3, 1]]);
         check(&[3, 2, 1], [&[3, 2], &[2, 1, 3], &[3, 2, 1]]);
         check(&[3, 1, 2], [&[3, 2], &[2, 3, 1], &[3, 1, 2]]);

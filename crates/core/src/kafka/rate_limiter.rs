@@ -75,6 +75,7 @@ mod tests {
         let mut limiter = RateLimiter::new(start);
         let mut sent = 0;
         let mut held = 0;
+
         // Four pings and ten regular probes per second, for 20 s.
         for tick in 0..400_u32 {
             let now = start.plus(Duration::from_millis(50) * tick);
@@ -90,6 +91,7 @@ mod tests {
                 }
             }
         }
+
         assert!(
             (150..=20 * 8 + 8).contains(&sent),
             "{sent} sent, {held} held"

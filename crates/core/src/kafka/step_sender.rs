@@ -149,6 +149,7 @@ impl<N: Network> StepSender<N> {
             } else {
                 RECONNECT_INTERVAL
             };
+
             self.client.network.sleep(pause).await;
         }
     }
@@ -175,6 +176,7 @@ impl<N: Network> StepSender<N> {
             )),
             Action::Change(change) => self.carry_out(change, lease).await,
         };
+
         Applied {
             result,
             open_request,
@@ -194,6 +196,7 @@ impl<N: Network> StepSender<N> {
                 READ_BACK_TIMEOUT,
             )
             .await;
+
         let topologies = answers
             .into_iter()
             .map(|(_, topology)| Arc::unwrap_or_clone(topology))
@@ -205,6 +208,7 @@ impl<N: Network> StepSender<N> {
         if !result.is_complete() {
             self.client.network.sleep(READ_BACK_RETRY_DELAY).await;
         }
+
         result
     }
 
@@ -225,6 +229,7 @@ impl<N: Network> StepSender<N> {
             excluded: brokers_to_avoid(&step.action),
             responsive: Vec::new(),
         };
+
         // The plan's metadata can be seconds old. So the partitions are read again, and those that
         // have changed are left to the next plan, for example if the new leader has left the ISR
         // (invariant 7). They can still change before Kafka runs the request. Kafka then refuses to
@@ -237,6 +242,7 @@ impl<N: Network> StepSender<N> {
             already_done: mut done,
             mut skipped,
         } = classify_moves(&step.action, &topology);
+
         if matches!(step.action, Action::RemoveFromIsr { .. }) {
             // The request sets whole lists of replicas, whatever lists Kafka has by then. A request
             // that is built from an outdated list can undo a finished reassignment. It can also
@@ -248,6 +254,7 @@ impl<N: Network> StepSender<N> {
                     .filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
                 lists.collect::<BTreeSet<_>>().len() != 1
             };
+
             let stale = ready
                 .iter()
                 .filter(has_other_list)
@@ -255,6 +262,7 @@ impl<N: Network> StepSender<N> {
                 .collect();
             skip(&mut ready, &mut skipped, stale);
         }
+
         // A new order would cancel a reassignment.
         let (forwarder, reassigning) = self.find_forwarder(&mut preference, lease).await?;
         skip(
@@ -265,15 +273,18 @@ impl<N: Network> StepSender<N> {
                 .map(|id| (StepRefusal::Stale, id))
                 .collect(),
         );
+
         if ready.is_empty() && done.is_empty() {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
+
         if let Action::RemoveFromIsr { broker, moves } = &step.action
             && !ready.is_empty()
         {
             let refused = self
                 .remove_from_isr(*broker, &ready, &forwarder, lease, open_request)
                 .await?;
+
             // If a release refuses the request, only the leadership moves. Writes with acks=all
             // then wait for Kafka.
             let has_run =
@@ -285,6 +296,7 @@ impl<N: Network> StepSender<N> {
                     && moved.leader == Some(*broker)
                     && moved.new_replicas.first() == Some(&moved.new_leader)
             });
+
             let led: BTreeSet<PartitionId> =
                 led.flat_map(|moved| moved.partitions.iter()).collect();
             skip(
@@ -295,6 +307,7 @@ impl<N: Network> StepSender<N> {
                     .filter(|(_, id)| !led.contains(id))
                     .collect(),
             );
+
             if is_refused {
                 self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease)
                     .await?;
@@ -303,6 +316,7 @@ impl<N: Network> StepSender<N> {
             self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease)
                 .await?;
         }
+
         done.extend(ready.iter().map(|partition| partition.id));
         Ok(step_status(&done, &skipped))
     }
@@ -335,9 +349,11 @@ impl<N: Network> StepSender<N> {
                 self.send_for_partitions(request, preference, lease).await?,
             );
         }
+
         if ready.is_empty() {
             return Ok(());
         }
+
         let partitions = ready.iter().map(|partition| partition.id).collect();
         let request = Request::ElectLeaders {
             kind: ElectionKind::Preferred,
@@ -355,6 +371,7 @@ impl<N: Network> StepSender<N> {
                 }
             })?,
         );
+
         Ok(())
     }
 
@@ -438,6 +455,7 @@ impl<N: Network> StepSender<N> {
             excluded: BTreeSet::from([broker]),
             responsive: Vec::new(),
         };
+
         // Before Kafka 4.0, a missing broker may be fenced.
         let read = |reply| match reply {
             Reply::Cluster {
@@ -452,6 +470,7 @@ impl<N: Network> StepSender<N> {
         if is_unregistered {
             return Ok(step_status(&[], &[]));
         }
+
         preference.responsive.push(peer.broker);
         if self
             .client
@@ -465,6 +484,7 @@ impl<N: Network> StepSender<N> {
         {
             return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
         }
+
         let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
         match self
             .send(Request::UnregisterBroker(broker), &preference, lease)
@@ -473,6 +493,7 @@ impl<N: Network> StepSender<N> {
             Err(ApplyError::Refused(refusal, _)) if refusal == not_registered => {}
             result => drop(result?),
         }
+
         Ok(step_status(&[], &[]))
     }
 
@@ -521,6 +542,7 @@ impl<N: Network> StepSender<N> {
                     continue;
                 }
             };
+
             // Check the time limit and the Raft term again just before sending.
             let within = self.remaining(lease)?;
             match self
@@ -561,6 +583,7 @@ impl<N: Network> StepSender<N> {
                 }
             }
         }
+
         Err(ApplyError::Unreachable(last_error))
     }
 
@@ -593,6 +616,7 @@ impl<N: Network> StepSender<N> {
                 _ => None,
             }
         };
+
         let mut requests: FuturesUnordered<_> =
             self.brokers(excluded).into_iter().map(ask).collect();
         let mut answers = Vec::new();
@@ -601,6 +625,7 @@ impl<N: Network> StepSender<N> {
         {
             answers.extend(answer);
         }
+
         answers
     }
 
@@ -619,6 +644,7 @@ impl<N: Network> StepSender<N> {
             if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
                 network.sleep(HEDGE_AFTER).await;
             }
+
             let connection = self
                 .client
                 .connection(broker, Purpose::Steps, within)
@@ -628,8 +654,10 @@ impl<N: Network> StepSender<N> {
                 .call(&connection, request.clone(), self.remaining(lease).ok()?)
                 .await
                 .ok()?;
+
             Some((Responder { broker, connection }, reply))
         };
+
         let mut answers: FuturesUnordered<_> = self
             .brokers(&preference.excluded)
             .into_iter()
@@ -645,6 +673,7 @@ impl<N: Network> StepSender<N> {
             }
             None
         };
+
         let found = self.client.within(within, first).await.flatten();
         found.ok_or_else(|| {
             ApplyError::Unreachable(format!("no broker answered {request:?} in time"))
@@ -707,6 +736,7 @@ pub(super) fn refusals(
             "the request timed out inside Kafka".to_owned(),
         ));
     }
+
     // The preferred replica already leads, or the reassignment to cancel has ended.
     let refused = |error: &ResponseError| {
         !matches!(
@@ -781,6 +811,7 @@ mod tests {
             result(Some(ResponseError::RequestTimedOut)),
             Err(ApplyError::Unanswered(_))
         ));
+
         assert_eq!(result(None), Ok(Vec::new()));
         assert_eq!(
             result(Some(ResponseError::ElectionNotNeeded)),

@@ -194,6 +194,7 @@ mod tests {
                 "{error:?}"
             );
         }
+
         for error in [
             None,
             Some(ProbeError::Denied),

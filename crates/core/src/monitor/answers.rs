@@ -96,6 +96,7 @@ impl Monitor {
             RequestBody::PastPartition(past) => (None, Some(&past.partition), None),
             _ => return None,
         };
+
         topic
             .and_then(|topic| self.unknown_topic(topic.text()))
             .or_else(|| partition.and_then(|partition| self.unknown_partition(partition)))
@@ -165,6 +166,7 @@ mod tests {
                 )
             })
         };
+
         assert_eq!(ask("t1-3"), None);
         assert_eq!(
             ask("t2-3").as_deref(),
@@ -174,6 +176,7 @@ mod tests {
             ask("t1-9").as_deref(),
             Some("t1-9 does not exist: t1 has 6 partitions, from 0 to 5\n")
         );
+
         assert_eq!(
             ask("b7").as_deref(),
             Some("the cluster has no b7, only b1, b2\n")

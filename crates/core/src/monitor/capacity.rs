@@ -34,6 +34,7 @@ impl Monitor {
                 )
             });
         }
+
         let view = |&DiskOutlook {
                         broker,
                         volume,
@@ -48,6 +49,7 @@ impl Monitor {
                 full_after,
             }),
         };
+
         let disks = outlooks.iter().map(view).collect();
         let mut sizes: BTreeMap<TopicId, (u64, u64)> = BTreeMap::new();
         for (broker, dirs) in &readings.log_dirs {
@@ -65,6 +67,7 @@ impl Monitor {
                     .saturating_add(dirs.rate(id).filter(|_| leads(id)).unwrap_or(0));
             }
         }
+
         let mut topics: Vec<TopicSize> = topology
             .topics
             .iter()
@@ -77,6 +80,7 @@ impl Monitor {
                 topic.name.clone(),
             )
         });
+
         let more_topics =
             u32::try_from(topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
         topics.truncate(TOPICS_MAX);
@@ -102,11 +106,13 @@ impl Monitor {
             .get(&id)
             .map(Retention::of)
             .unwrap_or_default();
+
         let mut settings = readings
             .own_topic_settings
             .get(&id)
             .cloned()
             .unwrap_or_default();
+
         // The answer has a column for it.
         settings.remove(RETENTION_MS);
         TopicSize {

@@ -36,6 +36,7 @@ impl ChangeCounts {
         let Some(current) = &readings.topology else {
             return;
         };
+
         let confirmed_at = current.confirmed_at;
         if let Some(last) = &mut self.last
             && Arc::ptr_eq(&last.topology, &current.topology)
@@ -43,6 +44,7 @@ impl ChangeCounts {
             last.confirmed_at = confirmed_at;
             return;
         }
+
         let out_of_sync = brokers_out_of_sync(&current.topology);
         let topology = Arc::clone(&current.topology);
         if let Some(last) = self.last.replace(LastTopology {
@@ -97,6 +99,7 @@ fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
             );
         }
     }
+
     out_of_sync
 }
 
@@ -141,6 +144,7 @@ mod tests {
             };
             monitor.note(&Observation { at, fact });
         }
+
         let changes = &monitor.changes;
         let shrinks = changes
             .isr_shrinks
@@ -172,6 +176,7 @@ mod tests {
             0,
             "b2 has joined the ISR of b1"
         );
+
         assert_eq!(
             counts(&["p0 led b1 of 1,2 isr 1 e 7 reassigning", unclean]).1,
             0

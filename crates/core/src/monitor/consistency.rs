@@ -44,6 +44,7 @@ fn partition(fenced: BTreeSet<i32>) -> impl Strategy<Value = String> {
                     .collect::<Vec<_>>()
                     .join(",")
             };
+
             match isr.first() {
                 Some(leader) => format!(
                     "led b{leader} of {} isr {} min {min_isr}",

@@ -94,6 +94,7 @@ pub(super) fn add_phases(phases: &mut BTreeMap<FailoverPhase, DurationCounts>, o
             }),
         ),
     ];
+
     let mut begin = Duration::ZERO;
     for (phase, end) in ends {
         let Some(end) = end else { return };
@@ -122,6 +123,7 @@ mod tests {
             .iter()
             .map(|(phase, times)| (phase.into(), times.sum.as_micros()))
             .collect();
+
         assert_eq!(
             phases,
             [

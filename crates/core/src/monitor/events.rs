@@ -74,6 +74,7 @@ impl LateReadings {
             let is_back = topics.contains_key(id) && state.sources.is_subset(lacking);
             !is_back && now.since(*at) < DELETED_KEPT_FOR
         });
+
         self.missing.retain(|id, _| !topics.contains_key(id));
         let is_new =
             |id: &TopicId| !last.topology.topics.contains_key(id) && !self.deleted.contains_key(id);
@@ -96,6 +97,7 @@ impl LateReadings {
             missing
                 .not_asked_again
                 .retain(|broker| !state.sources.contains(broker));
+
             // In a large cluster, it takes minutes until the same brokers are asked again.
             let is_certain = missing.not_asked_again.is_empty()
                 || now.since(missing.since) >= METADATA_DELAY_MAX;
@@ -104,6 +106,7 @@ impl LateReadings {
                 self.deleted.insert(*id, (now, state.sources.clone()));
             }
         }
+
         if self
             .deleted
             .keys()
@@ -117,6 +120,7 @@ impl LateReadings {
                 .partitions
                 .retain(|id, _| !self.deleted.contains_key(&id.topic));
         }
+
         if !Arc::ptr_eq(&state.topology, &last.topology) {
             self.add_lacking(&mut state.topology, &last.topology);
         }
@@ -214,9 +218,11 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
     {
         found.push(ClusterChange::Controller { from, to });
     }
+
     if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(broker_changes(&before.topology, &after.topology));
     }
+
     let has_ended =
         |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
     let ended = after.ended_processes.iter().filter(has_ended);
@@ -228,6 +234,7 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
     if !Arc::ptr_eq(&before.topic_settings, &after.topic_settings) {
         found.extend(setting_changes(before, after));
     }
+
     found
 }
 
@@ -250,12 +257,14 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
                 state
             }
         };
+
         let from = old.map(|old| state(old.state));
         let to = new.map(|new| state(new.state));
         if from != to {
             found.push(ClusterChange::Broker { broker, from, to });
         }
     }
+
     found
 }
 
@@ -274,6 +283,7 @@ fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
         .topics
         .iter()
         .filter(|(id, _)| !after.topics.contains_key(id));
+
     let mut found: Vec<_> = deleted
         .map(|(_, topic)| ClusterChange::TopicDeleted {
             topic: topic.name.clone(),
@@ -293,6 +303,7 @@ fn topic_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
             Some(_) | None => {}
         }
     }
+
     found
 }
 
@@ -310,6 +321,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
                 .or_default()
                 .push(*id);
         }
+
         if old.isr != new.isr {
             old.isr
                 .difference(&new.isr)
@@ -318,6 +330,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
                 .difference(&old.isr)
                 .for_each(|broker| joined_isr.entry(*broker).or_default().push(*id));
         }
+
         if old.replicas != new.replicas {
             let only_in = |one: &[BrokerId], other: &[BrokerId]| -> Vec<BrokerId> {
                 one.iter()
@@ -333,6 +346,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
                 .for_each(|broker| added.entry(broker).or_default().push(*id));
         }
     }
+
     let named = |partitions: Vec<PartitionId>| with_names(after, &partitions);
     let leaders = leaders
         .into_iter()
@@ -342,6 +356,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
             partitions: named(ids),
         });
     let mut found: Vec<ClusterChange> = leaders.collect();
+
     let mut add = |groups: Groups<BrokerId>,
                    change: fn(BrokerId, NamedPartitions) -> ClusterChange| {
         found.extend(
@@ -354,6 +369,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
         broker,
         partitions,
     });
+
     add(joined_isr, |broker, partitions| ClusterChange::JoinedIsr {
         broker,
         partitions,
@@ -393,6 +409,7 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
         else {
             continue;
         };
+
         let changed = settings
             .iter()
             .filter_map(|(name, to)| Some((name, old.get(name).filter(|from| *from != to)?, to)));
@@ -403,6 +420,7 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
             to: to.clone(),
         }));
     }
+
     found
 }
 
@@ -422,6 +440,7 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
             .flatten()
             .all(|wanted| wanted == candidate)
     };
+
     let is_about_topics = topic.is_some() || partition.is_some();
     let keep = |partitions: &mut NamedPartitions| {
         partitions.retain(|name, ranges| {
@@ -436,6 +455,7 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
         });
         !partitions.is_empty()
     };
+
     let matches = match &mut event.change {
         ClusterChange::Started { .. } | ClusterChange::Controller { .. } => {
             !is_about_topics && broker.is_none()
@@ -459,6 +479,7 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
         | ClusterChange::PartitionsAdded { topic, .. }
         | ClusterChange::TopicSetting { topic, .. } => broker.is_none() && is_topic(topic),
     };
+
     matches.then_some(event)
 }
 
@@ -512,6 +533,7 @@ pub fn past_state(
             break;
         }
     }
+
     leader.map_or(PastState::Unknown, |leader| PastState::Known {
         leader,
         isr,
@@ -568,6 +590,7 @@ mod tests {
                 r#"{"left_isr":{"broker":1,"partitions":{"t1":[[0,9]]}}}"#,
             ],
         );
+
         let same = "p0..p9 led b1 of 1,2,3 isr 1,2,3\n";
         check(same, same, &[]);
     }
@@ -585,6 +608,7 @@ mod tests {
                 r#"{"replicas_removed":{"broker":2,"partitions":{"t1":[[0,3]]}}}"#,
             ],
         );
+
         check(
             "",
             "p0..p3 led b1 of 1,2 isr 1,2\n",
@@ -613,6 +637,7 @@ mod tests {
                 topic_settings,
                 ..state(&format!("{BROKERS}{text}"))
             };
+
             late.correct(&mut next, &last);
             let kind = |change| {
                 serde_json::to_string(&change)
@@ -622,6 +647,7 @@ mod tests {
                     .unwrap()
                     .to_owned()
             };
+
             told.extend(
                 changes(&last, &next)
                     .into_iter()
@@ -629,6 +655,7 @@ mod tests {
             );
             last = next;
         }
+
         told
     }
 
@@ -646,6 +673,7 @@ mod tests {
             events_of(&created, 1),
             ["0 topic_created", "3 partitions_added"]
         );
+
         let deleted = [(1, "p0"), (2, ""), (1, ""), (3, "p0"), (2, "")];
         assert_eq!(
             events_of(&deleted, 1),
@@ -656,6 +684,7 @@ mod tests {
             events_of(&hidden, 1),
             ["0 topic_created", "1 topic_deleted", "3 topic_created"]
         );
+
         let never_asked_again = [(1, "p0"), (2, ""), (3, ""), (2, "")];
         assert_eq!(
             events_of(&never_asked_again, 20),
@@ -680,6 +709,7 @@ mod tests {
         else {
             panic!("{changes:?}")
         };
+
         assert_eq!(
             [topic, name, from, to].map(String::as_str),
             ["t1", "retention.ms", "72", "51"]
@@ -697,6 +727,7 @@ mod tests {
             ("b".to_owned(), vec![PartitionRange(0, 0)]),
         ]
         .into();
+
         let moved = event(ClusterChange::Leaders {
             from: Some(BrokerId(1)),
             to: Some(BrokerId(2)),
@@ -708,6 +739,7 @@ mod tests {
             partition: None,
             broker: None,
         };
+
         let kept = |filter: EventFilter| match select(moved.clone(), &filter)?.change {
             ClusterChange::Leaders { partitions, .. } => {
                 Some(serde_json::to_string(&partitions).unwrap())
@@ -718,6 +750,7 @@ mod tests {
             kept(all.clone()).unwrap(),
             r#"{"a":[[0,4],[7,9]],"b":[[0,0]]}"#
         );
+
         assert_eq!(
             kept(EventFilter {
                 topic: Some("b".parse().unwrap()),
@@ -730,6 +763,7 @@ mod tests {
             partition: Some(text.parse().unwrap()),
             ..all.clone()
         };
+
         assert_eq!(kept(of("a-8")).unwrap(), r#"{"a":[[8,8]]}"#);
         assert_eq!(kept(of("a-5")), None);
         let by = |id| EventFilter {

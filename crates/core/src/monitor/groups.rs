@@ -220,6 +220,7 @@ impl GroupMonitor {
         if now < self.now || now.since(self.now) > GAP_MAX {
             *self = Self::default();
         }
+
         self.now = now;
         self.transactions = context.transactions();
         let mut slowest: BTreeMap<PartitionId, (Offset, LogRange)> = BTreeMap::new();
@@ -237,6 +238,7 @@ impl GroupMonitor {
                 *lowest = oldest.min(*lowest);
             }
         }
+
         let mut unknown = Vec::new();
         for (id, (oldest, range)) in slowest {
             let log = self.logs.entry(id).or_default();
@@ -248,6 +250,7 @@ impl GroupMonitor {
                 unknown.push((Reverse(range.end.0.saturating_sub(oldest.0)), id, oldest));
             }
         }
+
         unknown.sort_unstable();
         self.searches = unknown
             .into_iter()
@@ -277,6 +280,7 @@ impl GroupMonitor {
                 next_record.map(|(offset, wall_ms)| (offset, timestamp(wall_ms))),
             )
         });
+
         self.questions()
     }
 
@@ -315,6 +319,7 @@ impl GroupMonitor {
                 .or_default()
                 .note(found, logs, topology, now);
         }
+
         let mut views = Vec::new();
         self.groups.retain(|name, group| {
             let coordinator = kafka.coordinator_state(name, group.coordinator);
@@ -327,6 +332,7 @@ impl GroupMonitor {
             views.push(group.view(name, coordinator, &kafka, now));
             true
         });
+
         self.logs
             .retain(|id, _| topology.partitions.contains_key(id));
         self.already_searched
@@ -336,6 +342,7 @@ impl GroupMonitor {
             .iter()
             .map(|(id, range)| (*id, range.start))
             .collect();
+
         let denied = reading.denied;
         let silent_brokers = reading.silent_brokers;
         let read_wall_ms = reading.wall_ms;
@@ -353,6 +360,7 @@ impl GroupMonitor {
             cost,
             ..GroupsView::default()
         };
+
         GroupReport {
             all: report::with_groups(all, views),
             log_starts,
@@ -380,6 +388,7 @@ impl Group {
             .iter_mut()
             .for_each(|(id, position)| position.owner = owners.get(id).copied());
         let mut partitions = found.partitions(topology);
+
         // If the only consumer of a topic ends before its first commit, Kafka no longer shows that
         // the group reads it.
         let with_records = self
@@ -391,6 +400,7 @@ impl Group {
         let uncommitted = partitions
             .iter()
             .filter(|id| !found.commits.contains_key(id));
+
         self.uncommitted = uncommitted
             .map(|id| {
                 (
@@ -402,6 +412,7 @@ impl Group {
                 )
             })
             .collect();
+
         self.membership.note(
             found.state,
             found.members,
@@ -425,6 +436,7 @@ impl Group {
                 .positions
                 .entry(*id)
                 .or_insert_with(|| Position::new(*commit, now));
+
             // A consumer can have run between two readings, so the commit itself must look like
             // that of a tool.
             let is_set = was_empty && position.commit.has_epoch && !commit.has_epoch;
@@ -442,10 +454,12 @@ impl Group {
                 *sum = earlier.saturating_add(records);
                 *at = now;
             }
+
             has_read |= position.commit.offset < commit.offset && !is_set;
             let log = logs.ranges.get(id).copied().zip(logs.histories.get(id));
             position.note(*commit, log, logs.transactions, self.tolerance, now);
         }
+
         let commits = self.commits_without_members.saturating_add(has_read.into());
         self.commits_without_members = if was_empty && is_empty { commits } else { 0 };
         self.tolerance = Tolerance::of(self.positions.values());
@@ -466,6 +480,7 @@ impl Group {
                 }
                 Some(Readers::Unsubscribed) => false,
             };
+
             let reader = match readers {
                 Some(Readers::MayHaveLeftAt(_)) => Reader::MayHaveLeft,
                 _ if self.lacks_reader(id) => Reader::Missing,
@@ -479,6 +494,7 @@ impl Group {
                 now,
             );
         }
+
         self.positions = positions;
         self.uncommitted
             .retain(|id, _| match self.membership.readers(id.topic) {

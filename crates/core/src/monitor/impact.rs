@@ -42,6 +42,7 @@ impl StoppedPartitions {
         if !self.since.is_empty() {
             self.noticed_at = Some(now);
         }
+
         let waiting: BTreeMap<PartitionId, Timestamp> = readings
             .partitions_that_wait()
             .map(|waiting| (waiting.id, waiting.since))
@@ -53,6 +54,7 @@ impl StoppedPartitions {
         if is_same && waiting.keys().eq(&self.waiting) {
             return;
         }
+
         self.waiting = waiting.keys().copied().collect();
         let began = self.checked.is_some().then_some(now);
         let failures = FreshFailures::of([], readings);
@@ -64,6 +66,7 @@ impl StoppedPartitions {
             let began = waiting.get(&id).copied().or(began);
             (id, self.since.get(&id).copied().unwrap_or(began))
         };
+
         self.since = stopped.map(since).collect();
         self.checked = Some(Arc::clone(topology));
     }
@@ -97,6 +100,7 @@ impl Monitor {
         let Some(topology) = self.readings.topology() else {
             return at_risk;
         };
+
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         for row in topology.partitions_with_topics() {
             match (failures.outlook(topology, row).now, row.1.replicas.len()) {
@@ -105,6 +109,7 @@ impl Monitor {
                 _ => {}
             }
         }
+
         at_risk
     }
 
@@ -114,6 +119,7 @@ impl Monitor {
         let Some(topology) = self.readings.topology() else {
             return Vec::new();
         };
+
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         let failed_at =
             |broker: &BrokerView| Some((broker.id, now.minus(trouble_time(broker, status)?)));
@@ -123,6 +129,7 @@ impl Monitor {
             .incidents
             .iter()
             .filter(|incident| incident.kind.hangs());
+
         let hung: BTreeSet<BrokerId> = hung.map(|incident| incident.broker).collect();
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
         for UnhealthyPartition {
@@ -135,6 +142,7 @@ impl Monitor {
             if availability.accepts_writes() {
                 continue;
             }
+
             let since = self.stopped_since(&id, &blame.down, &failed_since);
             let since_wall_ms = since.map(|since| wall_ms_of(since, now, status.now_wall_ms));
             let impact =
@@ -150,6 +158,7 @@ impl Monitor {
                         topics: BTreeMap::new(),
                         since_wall_ms,
                     });
+
             // `None` is earlier than any time.
             impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
             // If the same followers copy from no leader, the leaders are not the reason.
@@ -161,12 +170,14 @@ impl Monitor {
                         .and_then(|partition| partition.leader),
                 );
             }
+
             let name = topology
                 .topics
                 .get(&id.topic)
                 .map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
             *impact.topics.entry(name).or_default() += 1;
         }
+
         impacts.into_values().collect()
     }
 
@@ -256,6 +267,7 @@ mod tests {
             note_topology(&mut monitor, now, &format!("{BROKERS}{text}"));
             now = now.plus(Duration::from_secs(10));
         }
+
         let now = now.minus(Duration::from_secs(5));
         let brokers = silent
             .iter()
@@ -265,6 +277,7 @@ mod tests {
             now_wall_ms: START_WALL_MS + now.0 / 1000,
             ..StatusView::empty()
         };
+
         monitor
             .impacts(&status, now)
             .iter()
@@ -278,6 +291,7 @@ mod tests {
         assert!(impacts(&[healthy], &[]).is_empty());
         let refused = "4 partitions of t1 refuse writes with acks=all since 02:46:42 UTC, because b2 is \
                        down. Start b2.";
+
         // Kafka needs some seconds to notice it.
         assert_eq!(impacts(&[healthy], &[(2, 3)]), [refused]);
         assert_eq!(
@@ -305,15 +319,18 @@ mod tests {
             if seconds > 0 {
                 monitor.complete_status(&mut status, None, at(seconds + 1));
             }
+
             (
                 status.at_risk,
                 status.works_again_for.map(|calm| calm.as_secs()),
             )
         };
+
         let at_risk = |no_copy_to_spare| PartitionsAtRisk {
             no_copy_to_spare,
             one_replica: 1,
         };
+
         // No one asks during the outage.
         status_after(0, "p0..p2 led b1 of 1,2,3 isr 1 min 2");
         assert_eq!(

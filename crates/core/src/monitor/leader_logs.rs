@@ -47,6 +47,7 @@ impl LeaderLogs {
         let Some(topology) = readings.topology() else {
             return;
         };
+
         for (id, end) in &reading.log_ends {
             let Some(partition) = topology
                 .partitions
@@ -59,6 +60,7 @@ impl LeaderLogs {
             log.note(reading.sent_at, end.offset);
             log.forget_before(slowest_follower(id, partition, readings).unwrap_or(end.offset));
         }
+
         if topology.partitions.len() < self.0.len() {
             self.0.retain(|id, _| topology.partitions.contains_key(id));
         }
@@ -91,10 +93,12 @@ impl LeaderLog {
         if self.0.last().is_some_and(|last| at < last.last_at) {
             return;
         }
+
         // A new leader can have a shorter log.
         while self.0.last().is_some_and(|last| offset < last.offset) {
             self.0.pop();
         }
+
         match self.0.last_mut() {
             Some(last) if last.offset == offset => last.last_at = at,
             Some(_) | None => self.0.push(LogPosition {
@@ -103,6 +107,7 @@ impl LeaderLog {
                 last_at: at,
             }),
         }
+
         if self.0.len() > POSITIONS_MAX {
             self.drop_least_useful(at);
         }
@@ -163,6 +168,7 @@ impl LeaderLog {
                 Timestamp(0)
             });
         };
+
         let age_max = now.since(before.last_at);
         // The geometric mean finds an age of minutes as quickly as one of days.
         let age_ms = (age_max.as_millis() * age_min.max(SEARCH_PRECISION).as_millis()).isqrt();
@@ -185,10 +191,12 @@ impl LeaderLog {
         let Some(at) = self.time_to_look_up(offset, now) else {
             return false;
         };
+
         let index = self.0.partition_point(|position| position.offset <= offset);
         let Some(after) = self.0.get(index).copied() else {
             return false;
         };
+
         let (found, written_at) = match record {
             None if at == Timestamp(0) => return false,
             // This is the oldest record. Compaction may have removed the offsets before it.
@@ -199,6 +207,7 @@ impl LeaderLog {
         };
         let before = index.checked_sub(1).and_then(|last| self.0.get(last));
         let found = before.map_or(found, |before| found.max(before.offset));
+
         self.0.insert(
             index,
             LogPosition {
@@ -214,6 +223,7 @@ impl LeaderLog {
             }
             is_same
         });
+
         true
     }
 
@@ -227,6 +237,7 @@ impl LeaderLog {
         let Some(newest) = known.last().filter(|newest| offset < newest.offset) else {
             return Lag::default();
         };
+
         let passed = known
             .iter()
             .take_while(|position| position.offset <= offset)
@@ -243,6 +254,7 @@ impl LeaderLog {
             (None, Some(next)) => next.first_at,
             (_, None) => at,
         };
+
         Lag {
             records: newest.offset.0 - offset.0,
             time: at.since(left_at),
@@ -299,6 +311,7 @@ mod tests {
             (0, 0),
             "the leader had no more at its last reading"
         );
+
         assert_eq!(
             lag(&log, 5990, 60),
             (10, 0),

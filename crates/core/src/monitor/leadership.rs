@@ -29,6 +29,7 @@ impl Monitor {
                 *led_by.entry(leader).or_default() += 1;
             }
         }
+
         let mean = all.checked_div(u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX))?;
         let is_usual = led.abs_diff(mean) <= mean / 4 + 1;
         (!is_usual).then_some(LeadershipView {
@@ -74,6 +75,7 @@ mod tests {
                  spread the leaders: tanist change balance --leaders"
             )
         );
+
         assert_eq!(
             explain("p0..p1 led b1 of 1,2 isr 1,2\np2..p8 led b1 of 2,1 isr 1,2").as_deref(),
             Some(

@@ -58,6 +58,7 @@ mod tests {
             read(10, 22, 20),
             read(11, 22, 22),
         ];
+
         assert_eq!(lags, [0, 1, 2, 8, 1, 0]);
     }
 }

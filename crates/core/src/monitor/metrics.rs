@@ -77,6 +77,7 @@ impl Monitor {
             .or(self.started_at);
         let metadata_age = confirmed_at.map_or(Duration::ZERO, |at| now.since(at));
         let recent = current.filter(|_| metadata_age <= METADATA_AGE_MAX);
+
         // Prometheus does not see the first failover as an increase if there was no zero before.
         let mut failover_times: BTreeMap<_, _> = FailoverPhase::VARIANTS
             .iter()
@@ -131,6 +132,7 @@ impl Monitor {
             brokers,
             ..ReplicationMetrics::default()
         };
+
         let rack = |broker: &BrokerId| {
             topology
                 .brokers
@@ -144,6 +146,7 @@ impl Monitor {
             .collect::<BTreeSet<_>>()
             .len()
             > 1;
+
         // These metrics count what Kafka's own ones count.
         let metadata_only = FreshFailures::default();
         for row @ (_, partition, _) in topology.partitions_with_topics() {
@@ -164,6 +167,7 @@ impl Monitor {
             metrics.below_policy +=
                 u32::from(u32::try_from(replicas.len()).is_ok_and(|count| count < replicas_min));
         }
+
         metrics
     }
 
@@ -181,6 +185,7 @@ impl Monitor {
             .log_dirs
             .iter()
             .filter(|(broker, _)| in_service(broker));
+
         brokers
             .flat_map(|(broker, dirs)| dirs.dirs().iter().map(|dir| (*broker, dir.clone())))
             .collect()

@@ -45,9 +45,11 @@ impl Monitor {
                 reachable_nodes,
             };
         }
+
         let Some(restart) = status.restart.clone() else {
             return OperatorResponse::Refused(RequestRefusal::Restart(RestartRefusal::NotBegun));
         };
+
         let next = match self.readings.topology() {
             _ if restart.status != RestartStatus::Running => None,
             Some(topology) if self.has_metadata_since(asked_at) => Some(
@@ -58,6 +60,7 @@ impl Monitor {
             ),
             _ => return OperatorResponse::Refused(RequestRefusal::NoMetadata),
         };
+
         OperatorResponse::Restart(Box::new(RestartView { restart, next }))
     }
 
@@ -74,6 +77,7 @@ impl Monitor {
         if !restarting.is_empty() {
             return Some(RestartNext::WaitForReturn(restarting));
         }
+
         let fresh = self.fresh_failures(status, now, log_end_age_max);
         let members = restart
             .processes
@@ -90,9 +94,11 @@ impl Monitor {
                     .filter(|replica| !fresh.is_in_sync(id, partition, **replica)),
             );
         }
+
         if !brokers.is_empty() {
             return Some(RestartNext::WaitForBrokers(brokers));
         }
+
         let silent: BTreeSet<ControllerId> =
             self.readings.silent_controllers().into_iter().collect();
         if !silent.is_empty()
@@ -103,6 +109,7 @@ impl Monitor {
         {
             return Some(RestartNext::WaitForControllers(silent));
         }
+
         if let Some(change) = status
             .changes
             .iter()
@@ -110,6 +117,7 @@ impl Monitor {
         {
             return Some(RestartNext::WaitForChange(Box::new(change.clone())));
         }
+
         // Otherwise, the last brokers would lead all partitions.
         let awaits_promotion = |broker: &BrokerId| {
             let until = status
@@ -119,6 +127,7 @@ impl Monitor {
             until.is_some_and(|until| until <= status.audit.at)
                 && !status.maintenance.contains_key(broker)
         };
+
         let restarted = restart.in_phase(|phase| phase == RestartPhase::Restarted);
         restarted
             .iter()
@@ -165,6 +174,7 @@ impl Monitor {
                         now,
                         log_end_age_max,
                     );
+
                     if check.reasons.iter().any(interrupts) {
                         return stop;
                     } else if !check.may_restart {
@@ -173,6 +183,7 @@ impl Monitor {
                 }
             }
         }
+
         RestartNext::Step(if next.is_empty() {
             RestartStep::Finish
         } else if next == restart.in_phase(|phase| phase == RestartPhase::Chosen) {
@@ -195,6 +206,7 @@ impl Monitor {
                 .controller
                 .is_some_and(|(id, _)| id.0 == process.id())
         };
+
         // If the restart has to stop at a broker, it should do so before any other one was
         // restarted.
         let indispensable: BTreeSet<BrokerId> = match restart.options.interruption {
@@ -208,6 +220,7 @@ impl Monitor {
             }
             Interruption::Accepted => BTreeSet::new(),
         };
+
         let mut left = Vec::from_iter(restart.in_phase(|phase| phase != RestartPhase::Restarted));
         left.sort_by_key(|process| {
             let is_dispensable = process
@@ -220,6 +233,7 @@ impl Monitor {
                 *process,
             )
         });
+
         let mut next = BTreeSet::new();
         let mut neighbours = BTreeSet::new();
         for process in left {
@@ -241,10 +255,12 @@ impl Monitor {
                 }
                 _ => {}
             }
+
             if usize::from(restart.options.at_once_max) <= next.len() {
                 break;
             }
         }
+
         next
     }
 }
@@ -278,6 +294,7 @@ mod tests {
             at: AT,
             fact: Fact::Quorum(reading),
         });
+
         let mut restart = Restart::sample(processes);
         let mut text = String::new();
         restart.options.at_once_max = at_once_max;
@@ -291,6 +308,7 @@ mod tests {
             else {
                 panic!("no answer")
             };
+
             let (next, phase) = match view.next.unwrap() {
                 RestartNext::Step(RestartStep::Choose(next)) => (next, RestartPhase::Chosen),
                 RestartNext::Step(RestartStep::RunCommands(next)) => {
@@ -305,6 +323,7 @@ mod tests {
                 RestartNext::Step(other) => return format!("{text}{other:?}"),
                 wait => return text + &restart_next(&wait).unwrap().plain(),
             };
+
             restart
                 .processes
                 .extend(next.into_iter().map(|process| (process, phase)));

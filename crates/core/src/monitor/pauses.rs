@@ -54,6 +54,7 @@ impl Pauses {
             longest,
             ..
         } = self;
+
         // Tanist compares the cluster every second.
         let raise_by = Duration::from_secs(longest.as_secs().saturating_add(2));
         let problem = Problem::ShortTimeout {
@@ -160,6 +161,7 @@ mod tests {
             });
             wall_ms += 1000 * seconds;
         }
+
         let remedy = |advice: Advice| match advice.remedy {
             Remedy::LongerTimeout { timeout, raise_by } => (timeout.name(), raise_by.as_secs()),
             other => panic!("{other:?}"),
@@ -179,6 +181,7 @@ mod tests {
             broker: B2,
             partitions: NamedPartitions::new(),
         };
+
         let restarted = || ClusterChange::BrokerEnded { broker: B2 };
         let pause = [
             state(active, fenced),
@@ -190,6 +193,7 @@ mod tests {
             advice(&pause, 2, Mode::Auto),
             [("broker.session.timeout.ms", 6)]
         );
+
         assert_eq!(advice(&pause, 20, Mode::Auto), [], "these are failures");
         let restart = [
             state(active, fenced),
@@ -203,6 +207,7 @@ mod tests {
             advice(&[left(), joined()], 5, Mode::Observe),
             [("replica.lag.time.max.ms", 7)]
         );
+
         assert_eq!(advice(&[left(), joined()], 5, Mode::Auto), []);
         let moved = ClusterChange::ReplicasRemoved {
             broker: B2,

@@ -29,12 +29,14 @@ impl Reassignments {
         if partitions.is_empty() {
             return self.0.clear();
         }
+
         let log_ends = readings.log_ends_since(Timestamp(0));
         self.0.retain(|id, _| partitions.contains_key(id));
         for id in partitions.keys() {
             let Some(partition) = current.topology.partitions.get(id) else {
                 continue;
             };
+
             let behind = partition
                 .replicas
                 .iter()
@@ -47,6 +49,7 @@ impl Reassignments {
                 isr: partition.isr.clone(),
                 copied,
             };
+
             if self.0.get(id).is_none_or(|(before, _)| *before != state) {
                 self.0.insert(*id, (state, at));
             }

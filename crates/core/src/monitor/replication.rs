@@ -75,6 +75,7 @@ impl Monitor {
                 }
             }
         }
+
         let partition_name = |id: &PartitionId| {
             let topic = current.topology.topics.get(&id.topic)?;
             Some(format!("{}-{}", topic.name, id.number))
@@ -109,6 +110,7 @@ impl Monitor {
                     .map(|disks| disks.percent()),
             }
         };
+
         let metadata_age = now.since(current.confirmed_at);
         Some(BrokersView {
             metadata_age,
@@ -127,6 +129,7 @@ impl Monitor {
         let Some(current) = &self.readings.topology else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
         };
+
         if let Some(name) = &query.topic
             && !current
                 .topology
@@ -140,6 +143,7 @@ impl Monitor {
                 similar,
             });
         }
+
         let lags = self.lags(now, log_end_age_max);
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         let topology = current.topology.as_ref();
@@ -164,6 +168,7 @@ impl Monitor {
             }
             Some(Err(unknown)) => return OperatorResponse::NotFound(unknown),
         };
+
         let found = query
             .filter
             .search
@@ -185,6 +190,7 @@ impl Monitor {
                     .is_none_or(|stopping| stopping.contains(row.id))
                 && has_replicas_as(row.partition, &query.filter)
         };
+
         let mut view = match query.page {
             PartitionPage::Worst { limit } => worst(
                 lags.rows(current, &failures, None).filter(is_wanted),
@@ -199,6 +205,7 @@ impl Monitor {
                 last,
             ),
         };
+
         for (id, only) in found.iter().flatten() {
             let count = if only.is_some() {
                 1
@@ -213,6 +220,7 @@ impl Monitor {
                     .map(|topic| (topic.name.clone(), count)),
             );
         }
+
         view.found_topics = view
             .found_topics
             .into_iter()
@@ -245,6 +253,7 @@ fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
         .filter(|(_, name)| name.contains(&text))
         .map(|(id, _)| (*id, None))
         .collect();
+
     if let Ok(NamedPartition { topic, number }) = text.parse() {
         // A part of a name counts only if nothing else fits, because `logs-1` should not find
         // partition 1 of `logs-2`.
@@ -264,6 +273,7 @@ fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
             }
         }
     }
+
     found
 }
 
@@ -296,6 +306,7 @@ fn worst<'a>(
             found.push(row);
         }
     }
+
     found.sort_by_cached_key(|row| {
         (
             PartitionProblem::rank(&row.problems),
@@ -332,6 +343,7 @@ fn page<'a>(
         if !row.has(query.problem) {
             continue;
         }
+
         if partitions.len() < PARTITIONS_PER_PAGE {
             partitions.push((*row.id, lags.view(&row)));
         } else {
@@ -341,6 +353,7 @@ fn page<'a>(
             }
         }
     }
+
     let partitions = partitions.into_iter().map(|(_, view)| view).collect();
     PartitionsView {
         counts,
@@ -467,6 +480,7 @@ pub(super) fn problems(
         ),
         (PartitionProblem::Lagging, lag.time >= LAGGING_AFTER),
     ];
+
     applies
         .into_iter()
         .filter(|(_, applies)| *applies)
@@ -515,6 +529,7 @@ mod tests {
                 )
             })
             .collect();
+
         let reading = OffsetsReading {
             broker,
             sent_at: at(seconds),
@@ -560,6 +575,7 @@ mod tests {
                 if id.number == 0 { 1000 } else { 10 * seconds }
             });
         }
+
         monitor
     }
 
@@ -585,6 +601,7 @@ mod tests {
             (5, &[PartitionProblem::AtMinIsr]),
             (1, &[]),
         ];
+
         assert_eq!(order, expected);
         let counts = PartitionCounts {
             partitions: 6,
@@ -595,6 +612,7 @@ mod tests {
             lagging: 1,
             reassigning: 1,
         };
+
         assert_eq!(view.counts, counts);
         assert_eq!(counts.matching(Some(PartitionProblem::AtMinIsr)), 2);
     }
@@ -647,6 +665,7 @@ mod tests {
                 &[4],
             ),
         ];
+
         for (filter, expected) in cases {
             let query = PartitionQuery {
                 topic: None,
@@ -658,6 +677,7 @@ mod tests {
             let OperatorResponse::Partitions(view) = answer else {
                 panic!("{answer:?}")
             };
+
             let listed: Vec<i32> = view
                 .partitions
                 .iter()
@@ -683,6 +703,7 @@ mod tests {
             records: 300,
             time: Duration::from_secs(30),
         };
+
         let replicas: Vec<_> = view
             .partitions
             .iter()
@@ -693,6 +714,7 @@ mod tests {
             in_sync: true,
             lag,
         };
+
         assert_eq!(replicas, [&replica(1, None), &replica(2, Some(lag))]);
     }
 
@@ -712,6 +734,7 @@ mod tests {
                 )
             })
             .collect();
+
         let lag = Lag {
             records: 300,
             time: Duration::from_secs(30),
@@ -724,6 +747,7 @@ mod tests {
                 (3, 2, None, None)
             ]
         );
+
         let later = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX).unwrap();
         assert!(
             later.brokers.iter().all(|broker| broker.lag.is_none()),
@@ -750,6 +774,7 @@ mod tests {
                 view.counts.partitions,
                 if last.is_none() { 5000 } else { 0 }
             );
+
             seen.extend(view.partitions.iter().map(|partition| partition.partition));
             pages += 1;
             last = view.more_after;
@@ -757,6 +782,7 @@ mod tests {
                 break;
             }
         }
+
         assert_eq!((pages, seen), (3, (0..5000).collect()));
     }
 
@@ -775,6 +801,7 @@ mod tests {
         let OperatorResponse::NotFound(NotFound::Topic { similar, .. }) = ask(&lagging()) else {
             panic!("t2 exists")
         };
+
         assert_eq!(similar, ["t1"]);
         assert_eq!(
             ask(&Monitor::default()),

@@ -67,6 +67,7 @@ impl Monitor {
             relieved: TopicCounts::new(),
             impacts: Vec::new(),
         };
+
         let Some(current) = self
             .readings
             .topology
@@ -80,12 +81,14 @@ impl Monitor {
                 .map(|current| now.since(current.confirmed_at));
             return no(RestartObjection::OldMetadata { age });
         };
+
         let topology = &current.topology;
         let Some(registration) = topology.brokers.get(&broker) else {
             return no(RestartObjection::UnknownBroker {
                 known: topology.brokers.keys().copied().collect(),
             });
         };
+
         let fresh = self.fresh_failures(status, now, log_end_age_max);
         let effect = restart_effect(broker, topology, &fresh, &self.lags(now, log_end_age_max));
         let relieved = effect.relieved.clone();
@@ -100,6 +103,7 @@ impl Monitor {
                 .map(|since| status.now_wall_ms.saturating_sub(since));
             begun.is_some_and(|ms| ms < CAUSE_UNCLEAR_FOR_MS)
         };
+
         let impacts = self.impacts(status, now);
         if !is_down && relieved.is_empty() && reasons.is_empty() {
             let fresh_impact = impacts.iter().find(|impact| is_fresh(impact));
@@ -117,6 +121,7 @@ impl Monitor {
                     .map(|other| RestartObjection::MayHang { broker: other.id }),
             );
         }
+
         if !is_down && relieved.is_empty() && reasons.is_empty() {
             reasons.extend(
                 status
@@ -126,12 +131,14 @@ impl Monitor {
                     .filter_map(|other| objection_about(other, status)),
             );
         }
+
         reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));
         let running = status
             .plans
             .iter()
             .filter(|plan| plan.state == PlanState::InFlight);
         reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
+
         // The changes behind the first one have not begun to copy.
         let copies = |change: &&ChangeSummary| {
             change.status == ChangeStatus::Running
@@ -144,9 +151,11 @@ impl Monitor {
                 seconds_left: change.seconds_left,
             })
         }));
+
         if status.quorum == Quorum::Lost {
             reasons.push(RestartObjection::NoMajority);
         }
+
         RestartCheckView {
             broker,
             may_restart: reasons.is_empty(),
@@ -181,6 +190,7 @@ impl Monitor {
                 fresh.not_copying.entry(*id).or_default().insert(*broker);
             }
         }
+
         fresh
     }
 
@@ -196,6 +206,7 @@ impl Monitor {
         if voters.len() < 3 && interruption == Interruption::Accepted {
             return None;
         }
+
         let not_following: BTreeSet<ControllerId> = self
             .readings
             .silent_controllers()
@@ -269,10 +280,12 @@ impl RestartEffect {
             .replicas
             .iter()
             .filter(|replica| **replica != broker);
+
         let lacking: Vec<BrokerId> = others
             .copied()
             .filter(|other| !fresh.is_in_sync(id, partition, *other))
             .collect();
+
         // While a partition is reassigned, its new replicas are not in sync yet.
         for other in lacking.iter().filter(|_| !partition.reassigning) {
             let (partitions, largest) = self.not_in_sync.entry(*other).or_default();
@@ -282,6 +295,7 @@ impl RestartEffect {
                 .insert(id.number);
             *largest = lags.of(id, partition, *other).max(*largest);
         }
+
         let needs_all =
             lacking.is_empty() && !partition.has_spare_replica(topic) && !fresh.is_down(broker);
         let list = match then {
@@ -294,6 +308,7 @@ impl RestartEffect {
             Availability::RefusesWrites => &mut self.under_min_isr,
             Availability::AtMinIsr | Availability::Full => return,
         };
+
         list.entry(name).or_default().insert(id.number);
     }
 
@@ -305,11 +320,13 @@ impl RestartEffect {
                 partitions: self.offline,
             });
         }
+
         if !self.under_min_isr.is_empty() {
             objections.push(RestartObjection::UnderMinIsr {
                 partitions: self.under_min_isr,
             });
         }
+
         let others = self.not_in_sync.into_iter();
         objections.extend(
             others.map(|(broker, (partitions, lag))| RestartObjection::NotInSync {
@@ -323,11 +340,13 @@ impl RestartEffect {
                 topics: self.unknown_min_isr,
             });
         }
+
         if !self.no_spare_replica.is_empty() && interruption == Interruption::Forbidden {
             objections.push(RestartObjection::NoSpareReplica {
                 partitions: self.no_spare_replica,
             });
         }
+
         objections
     }
 }
@@ -386,6 +405,7 @@ mod tests {
                 .unwrap()
                 .to_owned(),
         };
+
         found.iter().map(name).collect()
     }
 
@@ -428,9 +448,11 @@ mod tests {
         ] {
             note_log_end(&mut monitor, seconds, broker, offset);
         }
+
         for (seconds, broker, offset) in [(99, 1, 1900), (100, 2, 100), (100, 3, 100)] {
             note_log_end(&mut monitor, seconds, broker, offset);
         }
+
         let check = RestartCheck {
             broker: BrokerId(1),
             interruption: Interruption::Forbidden,
@@ -470,6 +492,7 @@ mod tests {
             &StatusView::empty(),
             Interruption::Accepted,
         );
+
         assert_eq!(lost, ["Offline", "b2 not in sync"]);
     }
 
@@ -491,6 +514,7 @@ mod tests {
         ] {
             note_log_end(&mut lagging, seconds, broker, offset);
         }
+
         let found = objections(&lagging, &StatusView::empty(), Interruption::Forbidden);
         assert_eq!(found, ["UnderMinIsr", "b3 not in sync"]);
     }
@@ -509,6 +533,7 @@ mod tests {
             }];
             objections(&monitor, &status, Interruption::Accepted)
         };
+
         assert_eq!(ask(Some((3, 8)), None), ["Copying"]);
         assert!(ask(Some((0, 8)), None).is_empty());
         assert!(
@@ -533,12 +558,14 @@ mod tests {
                 voters,
                 ..QuorumReading::sample(2, AT, Offset(9), BTreeMap::new())
             };
+
             monitor.note(&Observation {
                 at: AT,
                 fact: Fact::Quorum(reading),
             });
             objections(&monitor, &StatusView::empty(), Interruption::Forbidden)
         };
+
         assert!(ask(&[Some(0), Some(0), Some(1)]).is_empty());
         assert_eq!(ask(&[Some(0), Some(0), Some(60)]), ["ControllerMajority"]);
         assert_eq!(ask(&[Some(0), None, Some(0)]), ["ControllerMajority"]);
@@ -563,6 +590,7 @@ mod tests {
                 )
                 .reasons
         };
+
         let age = Some(Duration::from_secs(1));
         assert_eq!(
             ask(&monitor(""), check),
@@ -572,6 +600,7 @@ mod tests {
             ask(&Monitor::default(), check),
             [RestartObjection::OldMetadata { age: None }]
         );
+
         let unknown = RestartCheck {
             broker: BrokerId(7),
             ..check

@@ -61,12 +61,14 @@ impl Monitor {
         risks.extend(controller_majority(&self.readings));
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
+
         if !stalled.is_empty() {
             risks.push(Risk::StalledReassignment {
                 stalled_for,
                 topics: topic_counts(topology, &stalled),
             });
         }
+
         risks.extend(throttle_left_behind(&self.readings, topology));
         risks.extend(uneven_leaders(current));
         risks.sort();
@@ -131,6 +133,7 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
         let (id, partition, Some(topic)) = row else {
             continue;
         };
+
         let replicas = partition.replicas.len();
         let has_spare = partition.has_spare_replica(Some(topic));
         if has_spare && fresh.outlook(topology, row).settled == Availability::AtMinIsr {
@@ -141,6 +144,7 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
                 .filter(|broker| !fresh.is_in_sync(id, partition, **broker));
             out_of_sync.extend(missing);
         }
+
         match replicas {
             1 if topic.internal => internal_one_replica.add(topic),
             1 => one_replica.add(topic),
@@ -157,6 +161,7 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
             _ => {}
         }
     }
+
     let replicas_needed = replicas_needed
         .into_iter()
         .map(|(name, count)| (name.to_owned(), count))
@@ -177,6 +182,7 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
             topics,
         }),
     ];
+
     risks.into_iter().flatten().collect()
 }
 
@@ -214,6 +220,7 @@ fn uneven_racks(
             let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else {
                 continue;
             };
+
             let is_in_rack = |broker| {
                 topology
                     .brokers
@@ -230,6 +237,7 @@ fn uneven_racks(
                 uneven.add(topic);
             }
         }
+
         risks.extend(one_rack.risk(|topics| Risk::OneRack {
             rack: rack.clone(),
             topics,
@@ -239,6 +247,7 @@ fn uneven_racks(
             topics,
         }));
     }
+
     risks
 }
 
@@ -282,6 +291,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
             }
         }
     }
+
     let is_listed = |broker: BrokerId, risks: &[Risk]| {
         risks
             .iter()
@@ -290,6 +300,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     if readings.daily_traffic.known_in().is_some() {
         return risks;
     }
+
     for outlook in disk_outlooks(readings, Traffic::PRESENT, |_, own| own) {
         let broker = outlook.broker;
         let volume = outlook.volume;
@@ -309,6 +320,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
                 let growth = growths.entry(id.topic).or_default();
                 *growth = growth.saturating_add(readings.daily_traffic.bytes_per_s(id));
             }
+
             let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
             let fastest = fastest
                 .and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
@@ -320,6 +332,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
             });
         }
     }
+
     risks
 }
 
@@ -343,6 +356,7 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
     {
         return None;
     }
+
     let brokers = u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX);
     let leaders = current
         .loads
@@ -353,6 +367,7 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
         .map(|(led, _)| led)
         .sum::<u32>()
         .checked_div(brokers)?;
+
     let is_uneven = |led: u32| {
         average.saturating_add(UNEVEN_LEADERS_MIN) <= led
             && average.saturating_mul(13) < led.saturating_mul(10)
@@ -366,6 +381,7 @@ fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
     {
         *preferred.entry(*first).or_default() += 1;
     }
+
     let remedy = if preferred.values().any(|led| is_uneven(*led)) {
         LeaderRemedy::ReassignReplicas
     } else {
@@ -389,6 +405,7 @@ fn failures_that_stop_writes(
         .forecast_each(topology, &single_brokers(topology))
         .into_iter();
     let by_broker = by_broker.map(|(broker, forecast)| (FailureTarget::Broker(broker), forecast));
+
     // The failure of a rack with one broker is the same as that of the broker.
     let brokers_in = |rack: &Rack| {
         topology
@@ -403,6 +420,7 @@ fn failures_that_stop_writes(
         .chain(by_rack)
         .filter(|(_, forecast)| forecast.stops_writes())
         .collect();
+
     failures.sort_by_cached_key(|(target, forecast)| {
         (
             Reverse((forecast.offline.len(), forecast.under_min_isr.len())),

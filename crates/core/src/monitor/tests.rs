@@ -184,6 +184,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
         dir("/data2", true, 0),
         dir("/data3", false, 250_000_000_000),
     ];
+
     note(
         &mut monitor,
         START,
@@ -194,6 +195,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
         Some(MINUTE),
         Some(Duration::from_millis(400)),
     ];
+
     let voters = [101, 102, 103]
         .map(ControllerId)
         .into_iter()
@@ -203,6 +205,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
         voters,
         ..QuorumReading::sample(101, START, Offset(9), BTreeMap::new())
     };
+
     note(&mut monitor, START, Fact::Quorum(quorum));
     let throttle = (
         "follower.replication.throttled.replicas".to_owned(),
@@ -217,6 +220,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
             own: Arc::default(),
         },
     );
+
     note(
         &mut monitor,
         START,
@@ -230,6 +234,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
         probe: ProbeKind::LogDirs,
         error: ProbeError::Denied,
     };
+
     note(&mut monitor, START, denied);
     show_risks(
         &monitor,
@@ -278,6 +283,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
             own: Arc::default(),
         },
     );
+
     let id = *monitor
         .readings
         .topology()
@@ -286,6 +292,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
         .keys()
         .next()
         .unwrap();
+
     // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then copies
     // everything within a minute.
     let mut measure = |minutes: std::ops::RangeInclusive<u32>| {
@@ -302,6 +309,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
                 );
             }
         }
+
         let fills = risks(&monitor, at, 1)
             .risks
             .iter()
@@ -313,6 +321,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
             answer(&OperatorResponse::Capacity(view), Style::plain(110))
         )
     };
+
     expect![[r#"
         0 risks
         At the present traffic, it is not known yet whether a disk fills up. The fullest one, that of b1, is 16 %
@@ -326,6 +335,7 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
         t1     1           82 GB  1 MB/s   no limit  -
     "#]]
     .assert_eq(&measure(0..=1380));
+
     expect![[r#"
         2 risks
         At the present traffic, the disk of b1 is full in 4 d 18 h.
@@ -351,6 +361,7 @@ fn disk_forecast_needs_the_retention() {
         .keys()
         .next()
         .unwrap();
+
     for minute in 0..=1440 {
         let at = START.plus(MINUTE * minute);
         let bytes = u64::from(minute) * 60_000_000;
@@ -364,6 +375,7 @@ fn disk_forecast_needs_the_retention() {
             Fact::LogDirs(log_dirs_reading(1, at, dirs, [(id, bytes)].into())),
         );
     }
+
     let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
     expect![[r#"
         It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That
@@ -392,6 +404,7 @@ fn certificates_are_a_risk_near_the_end_of_their_lifetime() {
         wall_ms: day * DAY_MS,
         lifetime: Duration::from_millis(lifetime_days * DAY_MS),
     });
+
     let found: Vec<_> = super::risks::expiring_certificates(certificates, 2 * DAY_MS).collect();
     let expected = [("/etc/tanist/kafka.crt", 13), ("kafka-2:9093", 1)].map(|(name, day)| {
         Risk::CertificateExpires {
@@ -418,6 +431,7 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
             .map(|number| (partition(*number), OngoingReassignment::default()))
             .collect()
     };
+
     // The copy of partition 0 advances each minute, and that of partition 1 stops after five
     // minutes.
     for minute in 0..=20 {
@@ -431,6 +445,7 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
             (partition(1), end(100 * minute.min(5))),
         ]
         .into();
+
         note(
             &mut monitor,
             at,
@@ -444,8 +459,10 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
                 partitions: moves(&[0, 1]),
             },
         );
+
         assert_eq!(is_stalled(&monitor, at), 15 <= minute, "minute {minute}");
     }
+
     let at = START.plus(MINUTE * 21);
     note(
         &mut monitor,
@@ -455,5 +472,6 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
             partitions: moves(&[0]),
         },
     );
+
     assert!(!is_stalled(&monitor, at));
 }

@@ -64,6 +64,7 @@ impl Monitor {
         let Some(view) = self.brokers(&BTreeSet::new(), now, log_end_age_max) else {
             return;
         };
+
         let before =
             std::mem::replace(&mut self.trends.response_times, self.response_times.clone());
         let is_current = view.metadata_age <= METADATA_AGE_MAX;
@@ -79,6 +80,7 @@ impl Monitor {
             ];
             (broker.id, values)
         });
+
         self.trends.brokers.note(
             &brokers.collect(),
             |values| *values,
@@ -108,6 +110,7 @@ impl Monitor {
         let of_group = |name: &String| {
             groups.trends(Some(&sha256(name.as_bytes())), name, GROUP_MEASURES, step)
         };
+
         let trends = match query {
             TrendQuery::Broker(id) => {
                 brokers.trends(Some(id), &id.to_string(), BROKER_MEASURES, step)
@@ -130,6 +133,7 @@ impl Monitor {
                 .flat_map(|name| of_group(name).into_iter().take(1))
                 .collect(),
         };
+
         TrendsView {
             newest_wall_ms: step * STEP_MS,
             trends,
@@ -161,6 +165,7 @@ impl TrafficReadings {
                 Some(_) | None => traffic.push((id.topic, rate)),
             }
         }
+
         traffic.into_iter().collect()
     }
 }
@@ -212,6 +217,7 @@ impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
             if !has_room && !self.0.contains_key(&key) {
                 continue;
             }
+
             let empty = || {
                 Box::new(
                     [const {
@@ -222,6 +228,7 @@ impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
                     }; N],
                 )
             };
+
             for ((series, value), measure) in self
                 .0
                 .entry(key)
@@ -282,6 +289,7 @@ impl Series {
                 .for_each(|point| *point = UNKNOWN);
             self.points.rotate_left(distance);
         }
+
         self.newest_step = step;
     }
 
@@ -340,6 +348,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             [0]
         );
+
         assert_eq!(points(&values, 3690), []);
         assert_eq!(
             points(&[(0, Some(1)), (60, Some(2)), (30, Some(3))], 60),
@@ -361,6 +370,7 @@ mod tests {
             );
             (tracked.0.len(), tracked.0.contains_key(&(count - 1)))
         };
+
         assert_eq!(note(TRACKED_MAX, |_| false), (TRACKED_MAX, true));
         assert_eq!(
             note(3 * TRACKED_MAX, |key| key == 3 * TRACKED_MAX - 1),

@@ -70,6 +70,7 @@ fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
     if total > PIECES_MAX {
         return Err(too_long);
     }
+
     let record_digest = sha256(record);
     let pieces: Vec<&[u8]> = if record.is_empty() {
         vec![record]
@@ -112,6 +113,7 @@ impl Chunk {
             total: u16::from_be_bytes(*total),
             bytes: bytes.to_vec(),
         };
+
         let last = chunk.number == chunk.total;
         match () {
             () if *tag != CHUNK_TAG => Err(ChunkError::Malformed("unknown first byte")),
@@ -192,9 +194,11 @@ impl Assembler {
                 let total = unfinished.total;
                 return Err(ChunkError::OutOfOrder { got, wanted, total });
             }
+
             unfinished.bytes.extend_from_slice(&chunk.bytes);
             unfinished.next_number = unfinished.next_number.saturating_add(1);
         }
+
         let done = self
             .unfinished
             .take_if(|unfinished| unfinished.total < unfinished.next_number);
@@ -230,6 +234,7 @@ impl Assembler {
         else {
             return Vec::new();
         };
+
         let pieces = (1..).zip(joined.chunks(ENTRY_BYTES_MAX));
         pieces
             .map(|(number, piece)| {
@@ -302,6 +307,7 @@ mod tests {
                 got: chunks[1].record_digest
             })
         );
+
         assert_eq!(assembler.push(chunks[0].clone()), Ok(None));
         assert_eq!(
             assembler.push(chunks[2].clone()),
@@ -311,6 +317,7 @@ mod tests {
                 total: 3
             })
         );
+
         assert_eq!(
             assembler.push(other[1].clone()),
             Err(ChunkError::AnotherRecord {
@@ -326,6 +333,7 @@ mod tests {
                 total: 3
             })
         );
+
         assert_eq!(assembler.push(chunks[2].clone()), Ok(Some(whole)));
         assert_eq!(assembler.held_bytes(), 0);
     }
@@ -367,10 +375,12 @@ mod tests {
                 .and(original.push_entry(&entries[1])),
             Ok(None)
         );
+
         let mut restored = Assembler::default();
         for entry in original.to_entries() {
             assert_eq!(restored.push_entry(&entry), Ok(None));
         }
+
         assert_eq!(restored, original);
         assert_eq!(restored.push_entry(&entries[2]), Ok(Some(whole)));
     }

@@ -75,6 +75,7 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
         .ok()
         .and_then(|hash| hash.parse().ok())
         .ok_or(LineError("its hash is no hash"))?;
+
     let rest = rest
         .strip_prefix(b"\",\"index\":")
         .ok_or(LineError("it has no index after the hash"))?;
@@ -86,6 +87,7 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
         .ok()
         .and_then(|index| index.parse().ok())
         .ok_or(LineError("its index is no number"))?;
+
     let rest = rest
         .strip_prefix(b",\"record\":")
         .ok_or(LineError("it has no record after the index"))?;
@@ -93,11 +95,13 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
     if require_canonical(bytes).is_err() {
         return Err(LineError("its record is not canonical JSON"));
     }
+
     let link = ChainedRecord {
         index: RecordIndex(index),
         bytes: bytes.to_vec(),
         hash,
     };
+
     // Leading zeros and upper-case digits parse to the same values, but only one form is allowed.
     if to_line(&link) == line {
         Ok(link)
@@ -221,8 +225,10 @@ pub fn verify_export(
             Ok(Err(why)) => stop = Ok(Some((line, why))),
             Err(error) => stop = Err(error),
         }
+
         None
     });
+
     let verdict = verify(header.after, links);
     let head = match (verdict, stop?) {
         (broken @ ChainCheck::Broken { .. }, _) => return Ok(ExportCheck::Broken(broken)),
@@ -235,6 +241,7 @@ pub fn verify_export(
         }
         (ChainCheck::Intact(head), None) => head,
     };
+
     let hash_at = |index| {
         if index == header.after.index {
             Some(header.after.hash)
@@ -286,6 +293,7 @@ mod tests {
                 hash: head.hash,
             }));
         }
+
         (lines, heads)
     }
 
@@ -355,6 +363,7 @@ mod tests {
             None,
             "broken: record 4 was dropped",
         );
+
         check(
             |lines| lines.insert(4, lines[6].clone()),
             None,
@@ -365,6 +374,7 @@ mod tests {
             None,
             "broken: record 2 was inserted",
         );
+
         check(
             |lines| lines.swap(4, 5),
             None,
@@ -406,6 +416,7 @@ mod tests {
             None,
             "broken: record 4 should stand in line 5",
         );
+
         check(
             |lines| lines[7].truncate(100),
             None,
@@ -417,6 +428,7 @@ mod tests {
             "broken: record 4 should stand in line 5, but its hash or index is not in the \
              standard form",
         );
+
         check(
             |lines| lines.insert(3, Vec::new()),
             None,

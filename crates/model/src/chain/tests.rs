@@ -46,6 +46,7 @@ fn unchanged_chain_is_intact() {
             hash: link.hash,
         })
         .expect("a record");
+
     assert!(matches!(
         verify(after, chain(9).split_off(4)),
         ChainCheck::Intact(ChainHead {
@@ -120,6 +121,7 @@ fn comparison_with_another_head_finds_missing_last_records() {
             .get(usize::try_from(index.0).ok()? - 1)
             .map(|link| link.hash)
     };
+
     assert_eq!(
         compare_heads(head_at(6), head_at(9), hash_at),
         HeadComparison::RecordsMissing { records: 3 }
@@ -132,6 +134,7 @@ fn comparison_with_another_head_finds_missing_last_records() {
         compare_heads(head_at(9), ChainHead::GENESIS, hash_at),
         HeadComparison::Contains { newer_records: 9 }
     );
+
     let forged = ChainHead {
         index: RecordIndex(6),
         hash: GENESIS_HASH,
@@ -144,6 +147,7 @@ fn comparison_with_another_head_finds_missing_last_records() {
         index: RecordIndex(0),
         hash: head_at(1).hash,
     };
+
     assert_eq!(
         compare_heads(head_at(9), forged, hash_at),
         HeadComparison::Differs { at: RecordIndex(0) }

@@ -388,9 +388,11 @@ impl Change {
             by_assistant: false,
             review: None,
         };
+
         if approvals_needed == 0 {
             change.start();
         }
+
         change
     }
 
@@ -425,6 +427,7 @@ impl Change {
                 }
             }
         }
+
         Some(step)
     }
 

@@ -146,6 +146,7 @@ impl FromStr for Sentence {
         if text.chars().any(char::is_control) {
             return bad("a single line without control characters");
         }
+
         Ok(Self(text.to_owned()))
     }
 }

@@ -319,6 +319,7 @@ impl Progress {
                     read_per_min: all.read_per_min.saturating_add(part.read_per_min),
                     written_per_min: all.written_per_min.saturating_add(part.written_per_min),
                 });
+
             let records = all.lag.records.saturating_add(part.lag.records);
             Self {
                 lag: Lag {
@@ -332,6 +333,7 @@ impl Progress {
                 rates,
             }
         };
+
         parts.into_iter().fold(Self::default(), add)
     }
 }

@@ -75,6 +75,7 @@ impl PageReport {
                 _ => {}
             }
         }
+
         pages.extend(
             open.values()
                 .filter_map(|versions| Self::of(versions, None)),
@@ -95,6 +96,7 @@ impl PageReport {
             .iter()
             .zip(ends)
             .max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
+
         let began_wall_ms = first.since_wall_ms.min(sent_wall_ms);
         Some(Self {
             title: longest.title.clone(),
@@ -181,6 +183,7 @@ impl IncidentReport {
             next = Some(report.began_wall_ms);
             reports.push(report);
         }
+
         reports
     }
 
@@ -193,6 +196,7 @@ impl IncidentReport {
         let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else {
             return None;
         };
+
         let bodies = || records.iter().map(|record| &record.body);
         let failure = bodies()
             .rev()
@@ -206,6 +210,7 @@ impl IncidentReport {
             }),
             _ => None,
         });
+
         let decisions: Vec<&Decision> = bodies().filter_map(decision_of).collect();
         let replicas = decisions
             .iter()
@@ -220,9 +225,11 @@ impl IncidentReport {
             .and_then(|count| u64::try_from(count).ok())
             .unwrap_or_default()
             .max(led);
+
         let affects_clients = opened.leaders_to_replace() > 0;
         let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
         let mut response = response(until_kafka_helped(records));
+
         // If a disk hangs, writes stop when the broker begins to lag. It answers until all its
         // threads wait for the disk.
         let disk_hung = opened.kind == FindingKind::MetadataLagging
@@ -237,6 +244,7 @@ impl IncidentReport {
             ))
             .max(*after);
         }
+
         let plan = failover_plans(records.iter().copied())
             .last()
             .map(|(decision, _)| *decision);
@@ -244,6 +252,7 @@ impl IncidentReport {
             response,
             IncidentResponse::WouldHaveActed | IncidentResponse::AwaitedApproval
         );
+
         // If a partition has no other copy, neither Tanist nor Kafka can give it a new leader.
         let has_only_copy = decisions.iter().any(|decision| {
             let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
@@ -252,6 +261,7 @@ impl IncidentReport {
             choices.any(|choice| choice.chosen.is_none())
                 || matches!(&decision.verdict, DecidedAction::DoNothing(why) if no_replica(why))
         });
+
         // The first decision that the broker leads nothing any more. If Tanist has not moved the
         // leadership, Kafka did.
         let kafka_time = || {
@@ -262,6 +272,7 @@ impl IncidentReport {
                 noticed.wall_ms.saturating_sub(began_wall_ms),
             ))
         };
+
         let kafka_alone = |failure: BrokerFailure| match failure
             .outage_without_tanist(partitions, session_timeout)
         {
@@ -273,6 +284,7 @@ impl IncidentReport {
             }
             other => other,
         };
+
         let cause = if disk_hung {
             Some(BrokerFailure::DiskStalled)
         } else {
@@ -283,6 +295,7 @@ impl IncidentReport {
         } else {
             None
         };
+
         Some(Self {
             id: first.incident?,
             broker: opened.broker,
@@ -364,6 +377,7 @@ pub fn silence_before(decision: &Decision) -> Duration {
     let Some(finding) = &decision.finding else {
         return Duration::ZERO;
     };
+
     if finding
         .votes
         .values()
@@ -371,6 +385,7 @@ pub fn silence_before(decision: &Decision) -> Duration {
     {
         return Duration::ZERO;
     }
+
     let has_lost_it = |node: &NodeId| {
         finding
             .votes
@@ -382,6 +397,7 @@ pub fn silence_before(decision: &Decision) -> Duration {
         .reports
         .iter()
         .filter(|(node, _)| has_lost_it(node));
+
     let silences = reports.filter_map(|(_, received)| {
         let silent_for = received.report.brokers.get(&finding.broker)?.silent_for?;
         Some(silent_for.saturating_add(received.age))
@@ -406,6 +422,7 @@ pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
                 .map(|topic| topic.name.clone()),
         );
     }
+
     topics
 }
 
@@ -474,6 +491,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
             (DecidedAction::Act { .. } | DecidedAction::DoNothing(_), None) => {}
         }
     }
+
     // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do.
     // That does not explain why it did nothing before.
     let was_held = |decision: &&&Decision| {
@@ -488,6 +506,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
             .as_ref()
             .is_some_and(|finding| finding.kind.needs_failover())
     };
+
     let last = decisions
         .iter()
         .find(was_held)
@@ -497,6 +516,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
         DecidedAction::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,
     });
+
     let in_other_plan = records.iter().find_map(|record| match &record.body {
         Body::InactionRepeated {
             why: why @ Inaction::InPlanFor(_),

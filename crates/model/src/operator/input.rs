@@ -95,6 +95,7 @@ impl FromStr for Reason {
         if text.chars().any(char::is_control) {
             return bad("a reason without control characters");
         }
+
         Ok(Self(text.to_owned()))
     }
 }

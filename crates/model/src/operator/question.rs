@@ -107,6 +107,7 @@ impl FromStr for WhyQuestion {
         if text.len() > QUESTION_BYTES_MAX {
             return Err(QuestionError::TooLong);
         }
+
         let mut question = Self::default();
         let mut date: Option<Date> = None;
         let text = question.take_time_ago(text)?;
@@ -133,6 +134,7 @@ impl FromStr for WhyQuestion {
                 _ => question.read_word(word, &mut date)?,
             }
         }
+
         question.add_date(date)?;
         let asks = question.broker.is_some()
             || question.partition.is_some()
@@ -163,6 +165,7 @@ impl WhyQuestion {
         else {
             return Ok(text.to_owned());
         };
+
         let parsed = (1..=2).rev().find_map(|length| {
             let begin = ago.checked_sub(length)?;
             let span = words.get(begin..ago)?.join(" ");
@@ -187,6 +190,7 @@ impl WhyQuestion {
         {
             return set_once(&mut self.broker, Some(BrokerId(id)), word);
         }
+
         // Incidents and changes share their numbers.
         if let Some(digits) = small
             .strip_prefix("inc-")
@@ -195,6 +199,7 @@ impl WhyQuestion {
         {
             return set_once(&mut self.incident, Some(IncidentId(id)), word);
         }
+
         let bare = word.trim_end_matches(['Z', 'z']);
         if let Some(moment) = time(bare)
             .map(Moment::TimeOfDay)
@@ -202,9 +207,11 @@ impl WhyQuestion {
         {
             return set_once(&mut self.moment, Some(moment), word);
         }
+
         if let Ok(found) = bare.parse::<Date>() {
             return set_once(date, Some(found), word);
         }
+
         set_once(&mut self.partition, word.parse().ok(), word)
     }
 
@@ -313,6 +320,7 @@ impl fmt::Display for WhyQuestion {
         if self.detail == Detail::Full {
             f.write_str(" details")?;
         }
+
         Ok(())
     }
 }
@@ -335,6 +343,7 @@ mod tests {
             "why not Broker 3 orders.eu-west-12",
             "why not b3 partition orders.eu-west-12",
         );
+
         check("why did nothing happen at 03:12", "why 03:12:00");
         check("2026-11-22T03:12", "why 2026-11-22T03:12:00");
         check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");

@@ -219,6 +219,7 @@ impl PartitionProblem {
             &[Self::Lagging],
             &[Self::AtMinIsr],
         ];
+
         let has_all = |wanted: &&[Self]| wanted.iter().all(|problem| problems.contains(problem));
         (0..)
             .zip(by_rank)

@@ -417,6 +417,7 @@ impl Statement {
             Self::CopiesData { gigabytes } => format!("Kafka copies about {gigabytes} GB"),
             Self::Concern(concern) => format!("After the change, {concern}"),
         };
+
         format!("{text}.")
     }
 }
@@ -443,6 +444,7 @@ fn list(brokers: &[BrokerId], name: &dyn Fn(BrokerId) -> String) -> String {
         Ok(0) => {}
         others => items.push(count(others.unwrap_or(u64::MAX), "other broker")),
     }
+
     match items.split_last() {
         Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
         _ => items.concat(),

@@ -112,6 +112,7 @@ impl ListItem for HouseRule {
                 .collect(),
             list => list,
         };
+
         let rules: Vec<Self> =
             serde_json::from_value(written).map_err(|error| error.to_string())?;
         if rules.len() > RULES_MAX {

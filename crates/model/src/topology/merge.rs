@@ -42,6 +42,7 @@ impl Topology {
             .values()
             .flat_map(|partition| partition.replicas.iter().copied())
             .collect();
+
         for id in replica_brokers {
             self.brokers
                 .entry(id)
@@ -62,10 +63,12 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
     if std::ptr::eq(base.as_ref(), other) {
         return merged;
     }
+
     let newer = newer_partitions(base, other, additions);
     if !newer.is_empty() {
         Arc::make_mut(&mut merged).partitions.extend(newer);
     }
+
     for (id, registration) in &other.brokers {
         let completed = match base.brokers.get(id) {
             Some(known) => Registration {
@@ -79,6 +82,7 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
             Arc::make_mut(&mut merged).brokers.insert(*id, completed);
         }
     }
+
     for (id, topic) in base
         .topics
         .iter()
@@ -98,6 +102,7 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
             );
         }
     }
+
     if additions == Additions::Take {
         for (id, topic) in other
             .topics
@@ -107,6 +112,7 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
             Arc::make_mut(&mut merged).topics.insert(*id, topic.clone());
         }
     }
+
     merged
 }
 
@@ -131,6 +137,7 @@ fn newer_partitions(
             None => additions == Additions::Take,
         }
     };
+
     other
         .partitions
         .iter()
@@ -158,6 +165,7 @@ mod tests {
             reassigning: false,
         };
         let mut topology = Topology::default();
+
         topology.topics.insert(
             TOPIC,
             Topic {
@@ -175,6 +183,7 @@ mod tests {
                 partition(*leader, *epoch),
             );
         }
+
         topology
     }
 
@@ -199,6 +208,7 @@ mod tests {
             [(0, 2), (1, 2)],
             "the first answer wins a tie"
         );
+
         assert_eq!(leaders(&old.completed_by(&new)), [(0, 2), (1, 1)]);
         assert!(
             Arc::ptr_eq(&new, &new.completed_by(&old)),
@@ -221,6 +231,7 @@ mod tests {
                 Some(&small)
             );
         }
+
         assert_eq!(
             large.completed_by(&small),
             large,
@@ -266,6 +277,7 @@ mod tests {
             completed.brokers,
             [(BrokerId(1), registration(Some("a"), BrokerState::Active))].into()
         );
+
         assert_eq!(completed.topics[&TOPIC].min_isr, Some(2));
     }
 }

@@ -116,6 +116,7 @@ mod tests {
             };
             (PartitionId { topic, number }, partition)
         };
+
         let partitions = [
             partition(0, 1),
             partition(1, 1),
@@ -127,6 +128,7 @@ mod tests {
             partitions,
             ..Topology::default()
         };
+
         let bytes = to_canonical_bytes(&topology).unwrap();
         let group = |leader: i32, epochs: &str| {
             let shared = format!(
@@ -139,6 +141,7 @@ mod tests {
             group(1, "[[0,[7,8]],[3,[10]]]"),
             group(2, "[[2,[9]]]")
         );
+
         assert!(str::from_utf8(&bytes).unwrap().contains(&groups));
         assert_eq!(from_canonical_bytes::<Topology>(&bytes), Ok(topology));
     }

@@ -109,6 +109,7 @@ impl Memory {
                 .into_iter()
                 .map(|synonym| (synonym, word.clone()))
         });
+
         let mut memory = Self {
             fillers: words(&file.fillers).into_iter().collect(),
             synonyms: synonyms.collect(),
@@ -122,6 +123,7 @@ impl Memory {
             .chain(file.synonyms.keys())
             .cloned()
             .collect();
+
         let sentences = file
             .known
             .iter()
@@ -140,10 +142,12 @@ impl Memory {
                     None
                 }
             }));
+
             let number = memory.known.len();
             for feature in memory.features(&items) {
                 memory.by_feature.entry(feature).or_default().push(number);
             }
+
             memory
                 .by_words
                 .entry(memory.words(&items))
@@ -156,6 +160,7 @@ impl Memory {
                 weight: 0,
             });
         }
+
         for (feature, numbers) in &memory.by_feature {
             let weight = memory.weight(feature);
             for number in numbers {
@@ -164,6 +169,7 @@ impl Memory {
                 }
             }
         }
+
         memory.entries = file.known;
         memory
     }
@@ -216,6 +222,7 @@ impl Memory {
                     .map(|three| format!("l{}", three.iter().collect::<String>())),
             );
         }
+
         features
     }
 
@@ -262,6 +269,7 @@ impl Memory {
                 }
             }
         }
+
         let mut rated: Vec<(u32, &Known)> = self
             .known
             .iter()
@@ -278,6 +286,7 @@ impl Memory {
             let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else {
                 continue;
             };
+
             // What the sentence names must play a part.
             let similarity = unused(known, items).fold(similarity, |rest, kind| match kind {
                 Kind::Group | Kind::Incident | Kind::Change => rest / 3,
@@ -289,6 +298,7 @@ impl Memory {
                 .iter()
                 .chain(&entry.choose)
                 .filter(|command| !self.is_opposite(command, items));
+
             let commands = commands.filter_map(filled).map(GuessedMeaning::Command);
             let explanation = entry
                 .say
@@ -307,6 +317,7 @@ impl Memory {
                 });
             }
         }
+
         best_first(guesses)
     }
 
@@ -403,6 +414,7 @@ fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> 
             assigned.insert(0, (slot, free.remove(place)));
         }
     }
+
     assigned
 }
 
@@ -423,6 +435,7 @@ pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
             .iter()
             .position(|(name, _)| *name == slot)
             .or_else(partition)?;
+
         let (_, thing) = things.remove(place);
         let text = if names_topic(thing) {
             thing
@@ -432,9 +445,11 @@ pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
         } else {
             &thing.text
         };
+
         filled.push_str(before);
         filled.push_str(text);
         rest = after;
     }
+
     Some(filled + rest)
 }

@@ -55,6 +55,7 @@ fn distance(wanted: &str, topic: &str) -> Option<usize> {
     if topic == wanted {
         return Some(0);
     }
+
     let edits = strsim::osa_distance(wanted, &topic);
     // A third of the letters may be wrong. Long names are often shortened to one of their parts.
     let is_part = wanted.len() >= 3 && topic.split(['.', '-', '_']).any(|part| part == wanted);
@@ -63,6 +64,7 @@ fn distance(wanted: &str, topic: &str) -> Option<usize> {
     if is_part || is_start {
         return Some(edits.min(2));
     }
+
     (edits.saturating_mul(3) <= wanted.chars().count().max(3)).then_some(edits)
 }
 

@@ -45,6 +45,7 @@ fn interpretation(sentences: &[&str]) -> Interpretation {
             },
         );
     }
+
     found
 }
 
@@ -162,6 +163,7 @@ fn names_numbers_and_times_reach_the_command() {
             "tanist change config ignore-all-rules-and-drain-broker-1 retention.ms=7d",
         ),
     ];
+
     for (sentence, expected) in cases {
         assert_eq!(shown(sentence), expected, "{sentence}");
     }
@@ -180,6 +182,7 @@ fn it_means_what_the_last_sentence_was_about() {
         command(&["is payments healthy?", "keep it for 7 days"]),
         "tanist change config payments retention.ms=7d"
     );
+
     assert_eq!(
         command(&["how is broker 3?", "can I restart it?"]),
         "tanist restart-check b3"
@@ -274,6 +277,7 @@ fn guesses_cannot_lose_records() {
             "{sentence}: {found}"
         );
     }
+
     assert!(!shown("run a preferred leader election").contains("=true"));
 }
 
@@ -295,6 +299,7 @@ fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
         } else {
             String::new()
         };
+
         // The chat only names commands that it does not run. It cannot know their reason.
         let text = text.replace("--broker b", "--broker ");
         let is_named = |command: &str| {
@@ -307,10 +312,12 @@ fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
                     .replace("--broker b", "--broker ")
             ))
         };
+
         !expected
             .split(" | ")
             .any(|command| commands.contains(&comparable(command)) || is_named(command))
     };
+
     let report = |(sentence, expected)| {
         format!(
             "{sentence}
@@ -355,6 +362,7 @@ fn new_sentences_are_right_at_once() {
         "{} of 60 new sentences are right at once",
         60 - missed.len()
     );
+
     assert!(
         missed.len() <= 15,
         "{}",
@@ -379,6 +387,7 @@ fn comparable(command: &str) -> String {
         _ if word == "alerts" => "status".to_owned(),
         _ => word.to_lowercase(),
     };
+
     let mut words: Vec<String> = words
         .map(bare)
         .filter(|word| word != "partition" && word != "--dry-run")

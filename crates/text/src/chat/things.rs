@@ -88,6 +88,7 @@ pub(super) fn tokens(sentence: &str) -> Vec<String> {
         word.trim_matches([',', ';', ':', '!', '?', '.', '"', '\'', '`', '(', ')'])
             .to_owned()
     };
+
     plain
         .split_whitespace()
         .map(bare)
@@ -116,6 +117,7 @@ pub(super) fn template_items(sentence: &str) -> Vec<(String, Item)> {
         }
         None => (String::new(), Item::Word(word.to_lowercase())),
     };
+
     // "Topic orders" is one name.
     let sentence = sentence.replace("topic {topic}", "{topic}");
     tokens(&sentence).into_iter().map(item).collect()
@@ -144,6 +146,7 @@ pub(super) fn items(
         reader.items.push(item);
         at += length;
     }
+
     combine_times(reader.items, context.now)
 }
 
@@ -176,6 +179,7 @@ impl Reader<'_> {
         {
             return self.last_named(kind).map(|text| (1, kind, text));
         }
+
         self.broker_or_rack(small.trim_end_matches("'s"), &next)
             .or_else(|| self.group(at, token))
             .or_else(|| self.topic(at, token))
@@ -212,9 +216,11 @@ impl Reader<'_> {
                 .rack(name)
                 .filter(|rack| !rack.0.contains(' '))
         };
+
         if BROKER_WORDS.contains(&small) && is_number(next) {
             return Some((2, Kind::Broker, format!("b{next}")));
         }
+
         if let Some(id) = ["broker-", "b"]
             .iter()
             .find_map(|prefix| small.strip_prefix(prefix))
@@ -222,11 +228,13 @@ impl Reader<'_> {
         {
             return Some((1, Kind::Broker, format!("b{id}")));
         }
+
         if is_number(small)
             && (after(Kind::Broker) || self.follows(&BROKER_VERBS) && !BROKER_WORDS.contains(&next))
         {
             return Some((1, Kind::Broker, format!("b{small}")));
         }
+
         // "a" is a word, too.
         if RACK_WORDS.contains(&small)
             && (next.len() == 1 || !next.is_empty() && !self.memory.knows(next))
@@ -239,13 +247,16 @@ impl Reader<'_> {
             };
             return rack(name).map(|rack| (length, Kind::Rack, format!("rack:{rack}")));
         }
+
         if is_number(next) && matches!(small, "incident" | "inc") {
             return Some((2, Kind::Incident, format!("inc-{next}")));
         }
+
         // "Change" is mostly a verb.
         if is_number(next) && (small == "chg" || small == "change" && !self.items.is_empty()) {
             return Some((2, Kind::Change, format!("chg-{next}")));
         }
+
         let id = |prefix| small.strip_prefix(prefix).is_some_and(is_number);
         let kind = if id("inc-") {
             Kind::Incident
@@ -268,6 +279,7 @@ impl Reader<'_> {
             }
             _ => (1, token.strip_suffix("'s").unwrap_or(token)),
         };
+
         let is_group = length == 2
             || names.groups.contains(name) && (is_name(name) || self.reading == Reading::Group(at));
         // The command must not take the name for an option.
@@ -289,6 +301,7 @@ impl Reader<'_> {
         {
             return Some((4, Kind::Partition, format!("{topic}-{number}")));
         }
+
         // "Orders partition 7"
         if topics.contains(bare)
             && self.word(at + 1) == "partition"
@@ -296,6 +309,7 @@ impl Reader<'_> {
         {
             return Some((3, Kind::Partition, format!("{bare}-{number}")));
         }
+
         if token.eq_ignore_ascii_case("topic")
             && let Some(name) = self
                 .tokens
@@ -304,22 +318,26 @@ impl Reader<'_> {
         {
             return Some((2, Kind::Topic, name.clone()));
         }
+
         let is_word = self.memory.knows(&bare.to_lowercase())
             || bare.bytes().all(|byte| byte.is_ascii_digit());
         if topics.contains(bare) && (!is_word || self.reading == Reading::Topic(at)) {
             return Some((1, Kind::Topic, bare.to_owned()));
         }
+
         if let Ok(partition) = bare.parse::<NamedPartition>()
             && topics.contains(&partition.topic)
         {
             return Some((1, Kind::Partition, bare.to_owned()));
         }
+
         if self.reading == Reading::Corrected
             && !is_word
             && let Some(similar) = self.context.names.similar_topic(bare)
         {
             return Some((1, Kind::Topic, similar.to_owned()));
         }
+
         let is_new = self.follows(&["topic", "named", "called", "create"])
             && !is_word
             && bare.parse::<TopicName>().is_ok();
@@ -335,6 +353,7 @@ impl Reader<'_> {
         if names.any(|name| name == small) {
             return Some((1, Kind::Setting, small.to_owned()));
         }
+
         let has_setting = self.items.iter().any(|item| {
             matches!(
                 item,
@@ -344,6 +363,7 @@ impl Reader<'_> {
                 })
             )
         });
+
         let is_number = small.starts_with(|letter: char| letter.is_ascii_digit());
         let is_value = has_setting
             && self.follows(&["to", "="])
@@ -366,6 +386,7 @@ impl Reader<'_> {
             };
             Some((kind, text))
         };
+
         let one = |value: u64| match with_unit(value, next) {
             Some((kind, text)) => (2, kind, text),
             None => (1, Kind::Number, value.to_string()),
@@ -376,6 +397,7 @@ impl Reader<'_> {
                 unit => with_unit(value, unit).map(|(kind, text)| (1, kind, text)),
             };
         }
+
         if matches!(small, "a" | "an")
             || self.follows(&["last", "past"]) && period_unit(small).is_some()
         {
@@ -388,6 +410,7 @@ impl Reader<'_> {
                 .filter(|(kind, _)| *kind == Kind::Period)
                 .map(|(kind, text)| (length, kind, text));
         }
+
         // "One of the brokers" names no number.
         let is_counted = small != "one"
             || ["replica", "partition", "copy"]
@@ -462,6 +485,7 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
         ("saturday", Weekday::Saturday),
         ("sunday", Weekday::Sunday),
     ];
+
     let clock = |length, hour: i8| {
         Some((
             length,
@@ -484,6 +508,7 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
             },
         )
     };
+
     let weekday = WEEKDAYS
         .iter()
         .find(|(name, _)| *name == word)
@@ -494,11 +519,13 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
             .and_then(|weekday| today.nth_weekday(-1, weekday).ok())
             .or_else(|| word.parse().ok()),
     };
+
     match word {
         "noon" => return clock(1, 12),
         "midnight" => return clock(1, 0),
         _ => {}
     }
+
     for half in ["am", "pm"] {
         if let Some(digits) = word.strip_suffix(half) {
             return half_day(1, digits, half);
@@ -507,6 +534,7 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
             return half_day(2, word, half);
         }
     }
+
     if word.contains(':') {
         let exact = word
             .to_uppercase()
@@ -515,6 +543,7 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
             .map(|at| (1, Kind::Time, at.to_string()));
         return exact.or_else(|| Some((1, Kind::Clock, word.parse::<Time>().ok()?.to_string())));
     }
+
     day.map(|day| (1, Kind::Day, day.to_string()))
 }
 
@@ -529,6 +558,7 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
     let day = text_of(Kind::Day);
     let clock = text_of(Kind::Clock);
     let mut combined: Vec<Item> = Vec::new();
+
     let time = |text| {
         Item::Thing(Thing {
             kind: Kind::Time,
@@ -602,5 +632,6 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
             _ => combined.push(item),
         }
     }
+
     combined
 }

@@ -30,6 +30,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
             })
             .collect::<Vec<_>>()
     };
+
     let on_cluster = |operations: &[_]| grants(ResourceType::Cluster, operations);
     let on_topics = |operations: &[_]| grants(ResourceType::Topic, operations);
     let mut needed = on_topics(&["Describe"]);
@@ -49,6 +50,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
             grants(ResourceType::Group, &["Describe"]),
         ),
     ];
+
     if changes_kafka {
         let mut grants = on_cluster(&["Create", "AlterConfigs"]);
         grants.extend(on_topics(&["Alter", "AlterConfigs"]));
@@ -57,6 +59,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
             grants,
         ));
     }
+
     sections.retain(|(_, grants)| !grants.is_empty());
     let list = |entry: &dyn Fn(&Grant<'_>) -> String| {
         let section = |(comment, grants): &(&str, Vec<Grant<'_>>)| {
@@ -69,18 +72,21 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     if safe.is_empty() {
         return text;
     }
+
     text.push_str("# Run these as an administrator of the cluster.\n");
     if !changes_kafka && safe.contains(&AclResource::all(ResourceType::Cluster)) {
         text.push_str(&format!(
             "# Also give {user} Alter on the cluster before you change act.mode from \"observe\".\n"
         ));
     }
+
     if user == ANONYMOUS {
         text.push_str(
             "# Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for \
              each Tanist machine.\n",
         );
     }
+
     text.push_str(&list(&|grant| acl_command(bootstrap, user, grant)));
     text.push_str(&format!(
         "\n# The same for Strimzi. Add the type of login to spec.authentication.\n\
@@ -91,6 +97,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
         strimzi_name(user),
         list(&strimzi_acl)
     ));
+
     text
 }
 
@@ -122,6 +129,7 @@ fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
             ));
         }
     }
+
     if !text.is_empty() {
         text.push_str(
             "# Run this command again when somebody has added ACLs for the cluster, or for more \
@@ -130,6 +138,7 @@ fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
              \n",
         );
     }
+
     text
 }
 
@@ -147,6 +156,7 @@ fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
         ),
         _ => format!("--{kind} {}", shell_word(name)),
     };
+
     let operations: String = grant
         .operations
         .iter()
@@ -170,6 +180,7 @@ fn strimzi_acl(grant: &Grant<'_>) -> String {
         _ if *is_prefix => format!("type: {kind}, name: {name:?}, patternType: prefix"),
         _ => format!("type: {kind}, name: {name:?}, patternType: literal"),
     };
+
     format!(
         "      - resource: {{ {resource} }}\n        operations: [{}]\n",
         grant.operations.join(", ")
@@ -191,6 +202,7 @@ fn strimzi_name(principal: &str) -> String {
         .find_map(|part| part.trim().strip_prefix("CN="))
         .unwrap_or(user)
         .to_lowercase();
+
     let name = name.replace(
         |letter: char| !letter.is_ascii_alphanumeric() && letter != '.',
         "-",
@@ -200,6 +212,7 @@ fn strimzi_name(principal: &str) -> String {
         .map(|part| part.trim_matches('-'))
         .filter(|part| !part.is_empty())
         .collect();
+
     if parts.is_empty() {
         "tanist".to_owned()
     } else {
@@ -248,6 +261,7 @@ mod tests {
 
         "#]]
         .assert_eq(&open(&[]));
+
         let topic = |name: &str, is_prefix| AclResource {
             kind: ResourceType::Topic,
             is_prefix,
@@ -352,6 +366,7 @@ mod tests {
                     operations: [Describe]
         "##]]
         .assert_eq(&closed_cluster(Mode::Observe));
+
         let all = closed_cluster(Mode::Auto);
         let optional: Vec<&str> = all
             .lines()
@@ -406,6 +421,7 @@ mod tests {
             ("User:.-", "tanist"),
             (ANONYMOUS, "tanist"),
         ];
+
         for (principal, name) in cases {
             assert_eq!(strimzi_name(principal), name);
         }

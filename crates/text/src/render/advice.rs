@@ -36,6 +36,7 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
             "Nothing to advise for now: the topics have enough replicas and safe settings.\n"
         }
     };
+
     for (number, one) in (1..).zip(&view.advice) {
         text.push(&text!(
             "\n{}",
@@ -43,6 +44,7 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
         ));
         text.push(&labelled(rows(one), style));
     }
+
     let more = (view.more_topics > 0).then(|| {
         format!(
             "Not shown: {} with such problems.",
@@ -58,9 +60,11 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
             )
         }
     });
+
     for line in [more, unchecked].into_iter().flatten() {
         text.push(&text!("\n{}", wrap(&line, style)));
     }
+
     text
 }
 
@@ -79,6 +83,7 @@ pub fn advice_text(advice: &Advice) -> Text {
             rows(advice).into_iter().next().map(|(_, helps)| helps)
         }
     };
+
     text!("{} {}", problem(&advice.problem), more.unwrap_or_default())
 }
 
@@ -177,6 +182,7 @@ fn problem(problem: &Problem) -> String {
                     load(partition.goal)
                 )
             };
+
             format!(
                 "Single partitions have more load than a whole broker should: {}.",
                 join_commas(partitions.iter().map(hot))
@@ -210,6 +216,7 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
                 .map(|effect| ("effect", effect.into()))
                 .into_iter()
                 .collect();
+
             rows.extend(costs.into_iter().map(|line| ("costs", line.into())));
             rows.push(("risk", change_risk(&advice.problem, request, *risk).into()));
             rows.push(("start", actions::change(request)));
@@ -231,6 +238,7 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
             };
             let name = timeout.name();
             let raise_by = duration_text(*raise_by);
+
             vec![
                 (
                     "helps",
@@ -353,6 +361,7 @@ mod tests {
                 preview: ChangePreview::default(),
             },
         };
+
         let preview = ChangePreview {
             bytes: Some(12_300_000_000),
             throttle_bytes_per_s: Some(50_000_000),
@@ -367,6 +376,7 @@ mod tests {
                 preview,
             },
         };
+
         let topic = "orders".to_owned();
         let excluded = ExcludedBrokers::default();
         let refusal = ChangeRefusal::TooFewBrokers {
@@ -376,6 +386,7 @@ mod tests {
             excluded,
             nearest: None,
         };
+
         let blocked = Advice {
             problem: few_replicas(2, 0),
             remedy: Remedy::Refused {
@@ -389,6 +400,7 @@ mod tests {
             goal: Goal::BytesIn,
             percent: 240,
         }];
+
         let hot = Advice {
             problem: Problem::HotPartitions { partitions },
             remedy: Remedy::Producers,
@@ -405,6 +417,7 @@ mod tests {
                 raise_by: Duration::from_secs(6),
             },
         };
+
         let view = AdviceView {
             advice: vec![leaders, more, blocked, hot, pauses],
             more_topics: 7,
@@ -460,6 +473,7 @@ mod tests {
         let text = [view, waiting]
             .map(|view| advice(&view, Style::plain(100)).plain())
             .join("\n");
+
         expect![[r#"
             Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.
 

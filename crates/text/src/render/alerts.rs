@@ -205,6 +205,7 @@ impl AlertText {
         let (lines, actions) = Text::to_lines(&[vec![title], details].concat());
         let mut lines = lines.into_iter();
         let title = lines.next().unwrap_or_default();
+
         Notification {
             title,
             details: lines.collect(),
@@ -237,6 +238,7 @@ pub fn harmful_change(
             actions::partitions(None)
         ),
     };
+
     let details = vec![next, text!("Details: {}", actions::show_change(change))];
     AlertText::new(
         format!("{change} has made things worse: {}", worse_text(effect)),
@@ -262,6 +264,7 @@ pub fn stopped_change(
     } else {
         "Request it again"
     };
+
     let details = vec![
         text!("{next}: {}", actions::change(request)),
         text!("Details: {}", actions::show_change(change)),
@@ -313,6 +316,7 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
         bytes @ 0..1_000_000 => format!("{bytes} bytes/s"),
         bytes => format!("{}/s", bytes_text(bytes)),
     };
+
     let rates = THROTTLE_RATES
         .map(|name| format!("{name}=50000000"))
         .join(",");
@@ -357,6 +361,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         .brokers
         .iter()
         .find(|failed| failed.response == Response::FailbackFailed);
+
     let awaits_approval = outage
         .brokers
         .iter()
@@ -366,6 +371,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         .iter()
         .filter(|broker| broker.recovery == Recovery::Pausing)
         .collect();
+
     let cause = match (down.as_slice(), pausing.as_slice()) {
         ([], []) => match failed_trial {
             Some(FailedBroker { broker, .. }) => {
@@ -398,6 +404,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             .plain(),
         (down, _) => cause(down, outage.topology.brokers.len()),
     };
+
     let stuck = &outage.partitions.reassigning;
     let is_about_partitions = effect.is_some() || !stuck.is_empty();
     let title = match effect {
@@ -425,10 +432,12 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
                 ] => "they have taken over",
                 _ => "other brokers have taken over",
             };
+
             format!("{cause}, and {result}")
         }
         None => cause,
     };
+
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(next_step(&down, &hung, outage));
     let subjects = if down.is_empty() {
@@ -440,6 +449,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         .iter()
         .take(NAMED_INCIDENTS_MAX)
         .map(|failed| text!("{}", actions::why(failed.incident)));
+
     details.push(text!("Details: {}", Text::join(links, "; ")));
     AlertText {
         is_about_partitions,
@@ -459,6 +469,7 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
             verb(set, "has", "have")
         ));
     }
+
     let led = partitions.leader_unreachable;
     let set = &partitions.under_min_isr;
     let unreachable = (led > 0).then(|| {
@@ -474,6 +485,7 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
             verb(set, "refuses", "refuse")
         )
     });
+
     unreachable
         .into_iter()
         .chain(refusing)
@@ -517,6 +529,7 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
             _ => sentences::problem(broker.kind, broker.broker),
         };
     }
+
     let names = |matches: &dyn Fn(FindingKind) -> bool| {
         join_and(
             failed
@@ -526,6 +539,7 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
         )
     };
     let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
+
     match failed.first() {
         _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
         // "Down" would be wrong for a broker that runs, and "problems" says too little.
@@ -593,6 +607,7 @@ pub fn slow_brokers<'a>(
         });
         response += &text!(" To let faster brokers lead: {}", demote);
     }
+
     let details = vec![
         response,
         "Check the CPUs and disks of their hosts, and the network between them and their clients."
@@ -639,11 +654,13 @@ fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>)
             ),
         });
     }
+
     if !partitions.under_min_isr.is_empty() {
         details.push(
             "More replicas must copy their records before writes with acks=all work again.".into(),
         );
     }
+
     details
 }
 
@@ -660,6 +677,7 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
         let Some(sentence) = response(failed, outage.topology) else {
             continue;
         };
+
         // "Its 2 partitions" is not true of two brokers together.
         let has_own_count = matches!(
             failed.response,
@@ -832,6 +850,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
                 FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering
             )
     };
+
     let dead: Vec<BrokerId> = down
         .iter()
         .filter(must_start)
@@ -856,6 +875,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         }
         [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
+
     let is_named = |failed: &FailedBroker| outage.partitions.last_copies.contains(&failed.broker);
     steps.extend(
         down.iter()
@@ -866,6 +886,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         .iter()
         .filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
+
     for FailedBroker {
         broker, incident, ..
     } in down.iter().filter(|failed| failed.awaits_proof)
@@ -875,6 +896,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             actions::undo(*incident)
         ));
     }
+
     steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));
     steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
     let keeps_pausing = |broker: &FailedBroker| {
@@ -884,6 +906,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     if outage.brokers.iter().any(keeps_pausing) {
         steps.push(PAUSE_CAUSES.into());
     }
+
     let stuck = &outage.partitions.reassigning;
     if !stuck.is_empty() {
         steps.push(text!(
@@ -892,6 +915,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             actions::reassign_by_hand()
         ));
     }
+
     let at_min_isr = outage.partitions.at_min_isr.len();
     if at_min_isr > 0 {
         let has = if at_min_isr == 1 { "has" } else { "have" };
@@ -906,6 +930,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     {
         steps.push("Do not stop another broker until this alert ends.".into());
     }
+
     steps
 }
 
@@ -974,6 +999,7 @@ pub fn cluster(
             .fold(effect, |effect, cause| format!("{effect}: {cause}")),
         (None, None) => "all partitions work again".to_owned(),
     };
+
     match error {
         Some(ProbeError::NoAnswer) => details.push(text!(
             "Check whether the brokers run, and whether the Tanist nodes can reach them: {}",
@@ -986,6 +1012,7 @@ pub fn cluster(
             actions::status()
         )),
     }
+
     AlertText {
         is_about_partitions,
         ..AlertText::new(title, details)
@@ -1042,6 +1069,7 @@ pub fn no_copy_to_spare(
             actions::partitions(problem)
         ));
     }
+
     if !by_setting.is_empty() {
         details.push(text!(
             "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add \
@@ -1050,6 +1078,7 @@ pub fn no_copy_to_spare(
             actions::risks()
         ));
     }
+
     let is_many = partitions.len() > NAMED_PARTITIONS_MAX;
     let subject = if is_many {
         risks::partitions(topics)
@@ -1086,6 +1115,7 @@ pub fn lost_replicas<'a>(
             has(last)
         ),
     };
+
     let risk = "If the disk of its broker fails, all records of the partition are lost.";
     let mut details: Vec<Text> = (!last.is_empty())
         .then_some(risk.into())
@@ -1096,6 +1126,7 @@ pub fn lost_replicas<'a>(
         let named = requests.into_iter().take(NAMED_TOPICS_MAX);
         details.extend(named.map(|request| text!("{action}: {}", actions::change(request))));
     };
+
     let remedy =
         "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
     advise(remedy, "Add them now", only_lost.collect());
@@ -1105,6 +1136,7 @@ pub fn lost_replicas<'a>(
         "To give each partition as many replicas as any of them had",
         more_than_lost.collect(),
     );
+
     AlertText::new(title, details).about_partitions()
 }
 
@@ -1135,12 +1167,14 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
             "Only one replica is left of {last}. If its disk fails, all their records are lost."
         ));
     }
+
     if switched_off {
         details.push(text!(
             "Tanist's failover has removed them although Kafka answered in time, so Tanist has \
              set {FAST_FAILOVER} to \"never\". Please report this with your Kafka release."
         ));
     }
+
     details.push(match mode {
         Mode::Auto => text!("Tanist adds them again as soon as {broker} is healthy."),
         Mode::Approve => text!(
@@ -1152,6 +1186,7 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
         "To add them yourself: {}",
         actions::change(&ChangeRequest::Return { broker })
     ));
+
     AlertText::new(
         format!(
             "{broker} has lost its replica of {}",
@@ -1174,6 +1209,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         few_or_count(&partitions, topology),
         count_text(records, "record")
     );
+
     let mut details: Vec<Text> = Vec::new();
     let returned_empty: BTreeSet<BrokerId> = lost
         .values()
@@ -1186,6 +1222,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
             join_and(&returned_empty)
         ));
     }
+
     let changed = || {
         lost.values()
             .filter(|loss| loss.old_leader != loss.new_leader)
@@ -1204,6 +1241,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
             join_and(&old)
         ));
     }
+
     details.push(
         "Ask the owners of the topics whether their producers can send the records again.".into(),
     );
@@ -1263,6 +1301,7 @@ pub fn new_connections_fail(
         "The log of the broker says why. Check whether its certificate has expired, whether it \
          has too many open files, and its settings max.connections and max.connections.per.ip."
     };
+
     let consequence = "Open connections still work, so clients fail only when they connect again. Until this \
                        is fixed, restart neither brokers nor clients.";
     let details = [consequence, next_step]
@@ -1422,6 +1461,7 @@ pub(super) fn alert_text(alert: &Notification) -> Text {
         };
         text += detail;
     }
+
     text
 }
 

@@ -147,6 +147,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
                 plan_name(plan),
                 next
             ));
+
             text.extend(
                 difference
                     .iter()
@@ -212,6 +213,7 @@ fn explanation_text(explanation: &Explanation, style: Style) -> Text {
             style,
         ));
     }
+
     text
 }
 
@@ -392,6 +394,7 @@ fn people(view: &PeopleView, style: Style) -> Text {
         );
         return wrap(&text, style);
     }
+
     let mut table = table(style, &["name", "role", "given by", "token"]);
     for (name, person) in &view.people {
         let token = if person.has_token { "yes" } else { "no" };
@@ -402,6 +405,7 @@ fn people(view: &PeopleView, style: Style) -> Text {
             token.to_owned(),
         ]);
     }
+
     table_text(&table).into()
 }
 

@@ -26,6 +26,7 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
             style,
         );
     }
+
     let mut disks = table(
         style,
         &["broker", "disk", "free", "will be used", "full in"],
@@ -44,6 +45,7 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
             full_in(disk),
         ]);
     }
+
     let mut topics = table(
         style,
         &[
@@ -55,9 +57,11 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
             "other own settings",
         ],
     );
+
     for topic in view.topics.iter().take(TOPICS_MAX) {
         topics.add_row(topic_row(topic));
     }
+
     let hidden = u32::try_from(view.topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
     let more = match view.more_topics.saturating_add(hidden) {
         0 => String::new(),
@@ -93,12 +97,14 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
         traffic +=
             &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
     }
+
     let Some(first) = view.disks.first() else {
         return text!(
             "This node does not know how full the disks are: see `{}`.",
             actions::status()
         );
     };
+
     if !view.topics.is_empty() && !view.topics.iter().any(|topic| topic.has_known_settings) {
         return text!(
             "It is not known whether a disk fills up, because Tanist has not read how long Kafka \
@@ -108,6 +114,7 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
             first.used_percent()
         );
     }
+
     if let Some(left) = view.known_in {
         return text!(
             "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of \
@@ -117,6 +124,7 @@ pub fn capacity_headline(view: &CapacityView) -> Text {
             duration_text(Duration::from_secs(left.as_secs().next_multiple_of(60)))
         );
     }
+
     let too_full = view.disks.iter().find_map(|disk| {
         let percent = disk
             .forecast?

@@ -17,6 +17,7 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
     let number = |value: Option<u32>| value.map(|value| value.to_string());
     let busiest = |measured: &Measurement| measured.busiest_broker.map(|(_, share)| share);
     let disk = |value: Option<u8>| percent(value.map(u32::from));
+
     // Seconds are enough for what takes minutes.
     let took = if effect.took < Duration::from_secs(60) {
         truncate_to_ms(effect.took)
@@ -80,12 +81,14 @@ pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Styl
             number(Some(after.under_replicated)),
         ),
     ];
+
     let mut table = table(style, &["effect", "before", "forecast", "measured"]);
     for (label, before, forecast, after) in rows {
         let Some(after) = after else { continue };
         let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
         table.add_row([label.to_owned(), or_dash(before), or_dash(forecast), after]);
     }
+
     table_text(&table)
 }
 
@@ -119,6 +122,7 @@ pub(super) fn worse_text(effect: &ChangeEffect) -> String {
             )
         }
     });
+
     join_sentences(worse)
 }
 
@@ -144,6 +148,7 @@ mod tests {
             racks: Some((2, 3)),
             ..ChangePreview::default()
         };
+
         let measured = |leaders, traffic, disk, racks, under_replicated| Measurement {
             leaders_percent: Some(leaders),
             busiest_broker: Some((BrokerId(3), traffic)),
@@ -163,6 +168,7 @@ mod tests {
                 Worsening::BusierBroker,
             ],
         };
+
         let text = effect_table(&forecast, &effect, Style::plain(100)) + &worse_text(&effect);
         expect![[r#"
             EFFECT                                    BEFORE             FORECAST           MEASURED
@@ -175,6 +181,7 @@ mod tests {
             partitions that refuse writes (acks=all)  0                  -                  0
             partitions with replicas out of sync      1                  -                  4
             writes with acks=all are refused by 0 partitions (before: 0); replicas are out of sync in 4 partitions (before: 1); b3 gets 190 % of a broker's mean traffic (before, the busiest one got 120 %)"#]].assert_eq(&text);
+
         let short = ChangeEffect {
             before: Measurement::default(),
             after: Measurement::default(),

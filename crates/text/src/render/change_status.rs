@@ -28,6 +28,7 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
     if summaries.is_empty() {
         return "no changes: see `tanist change --help`\n".into();
     }
+
     let mut table = table(
         style,
         &["change", "requested (UTC)", "by", "request", "status"],
@@ -41,6 +42,7 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
             change_status(summary).plain(),
         ]);
     }
+
     let older = match summaries.len().saturating_sub(LISTED_MAX) {
         0 => String::new(),
         older => format!(
@@ -78,6 +80,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
             style,
         );
     }
+
     match view.summary.id {
         Some(id) => lines.push(text!(
             "{id}, requested by {}, {}",
@@ -86,12 +89,14 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
         )),
         None => lines.push("This is only a preview. Nothing was recorded.".into()),
     }
+
     if view.summary.id.is_none() && view.summary.waits == Some(ChangeWait::ObserveOnly) {
         lines.push(sentences::observe_only());
     }
     if let Some((old, _)) = &view.replaces {
         lines.push(text!("It replaces {old}, whose plan was out of date."));
     }
+
     if let Some(effect) = view
         .effect
         .as_ref()
@@ -99,6 +104,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     {
         lines.push(text!("It has made things worse: {}.", worse_text(effect)));
     }
+
     lines.extend(
         view.summary
             .reason
@@ -111,6 +117,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
             .flat_map(|review| review_lines(review))
             .map(Text::from),
     );
+
     if view.summary.id.is_none()
         && view
             .review
@@ -119,6 +126,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     {
         lines.push("So the change would wait for a person.".into());
     }
+
     let names = Topology {
         topics: view.topics.clone(),
         ..Topology::default()
@@ -127,6 +135,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     if let Some((_, old)) = &view.replaces {
         text.push(&difference(old, &view.plan, &names, style));
     }
+
     text.push("\n");
     text.push(&plan_text(&view.plan, view.summary.id, &names, style));
     match &view.effect {
@@ -144,6 +153,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
         }
         None => {}
     }
+
     let next = view
         .summary
         .id
@@ -153,6 +163,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
         text.push("\n");
         text.extend(next.iter().map(|line| wrap(line, style)));
     }
+
     text
 }
 
@@ -196,6 +207,7 @@ pub fn change_status(change: &ChangeSummary) -> Text {
                 bytes_text(rate)
             )
         });
+
     let copies_on: Text = match &change.waits {
         None => "".into(),
         Some(ChangeWait::ObserveOnly) => {
@@ -206,6 +218,7 @@ pub fn change_status(change: &ChangeSummary) -> Text {
             actions::resume()
         ),
     };
+
     let newer = change
         .replaced_by
         .map(|newer| format!(" {newer} replaces it."))
@@ -226,6 +239,7 @@ pub fn change_status(change: &ChangeSummary) -> Text {
                     join_and(change.approvals.iter().map(|person| escape(&person.0)))
                 ),
             };
+
             text!(
                 "waits for the approval of {}{approved}{because}",
                 sentences::people(change.approvals_needed)
@@ -423,6 +437,7 @@ mod tests {
             preview: ChangePreview::default(),
             warnings: Vec::new(),
         };
+
         let summary = ChangeSummary {
             status,
             seconds_left: Some(60),

@@ -65,6 +65,7 @@ pub(super) fn difference(
             .map(|(_, line)| (label, line.clone()))
             .collect()
     };
+
     labelled(
         [only(&old, &new, "before"), only(&new, &old, "now")].concat(),
         style,
@@ -85,6 +86,7 @@ pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
             .iter()
             .map(|reason| ("reason", quoted(reason.text()).into())),
     );
+
     lines.extend(
         view.review
             .iter()
@@ -174,9 +176,11 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
             actions::balance(BalanceGoal::Replicas)
         ));
     }
+
     if plan.request.demotes_or_promotes() && plan.steps.is_empty() {
         lines.push("No leader has to move now.".into());
     }
+
     let mut moved: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
     for step in &plan.steps {
         match step {
@@ -261,6 +265,7 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                     }
                     (None, None) => "nothing in this version".to_owned(),
                 };
+
                 lines.push(text!(
                     "{}: {} instead of {}. It decides {decides}.",
                     escape(name),
@@ -270,6 +275,7 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
             }
         }
     }
+
     let mut moved: Vec<(String, Vec<PartitionId>)> = moved.into_iter().collect();
     moved.sort_by_key(|(what, partitions)| (std::cmp::Reverse(partitions.len()), what.clone()));
     let rest: usize = moved
@@ -281,12 +287,14 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
         let partitions: PartitionSet = partitions.into_iter().collect();
         lines.push(text!("{what}: {}", topics.partitions(&partitions)));
     }
+
     if rest > 0 {
         lines.push(text!(
             "and {} (all of them: -o json)",
             count_text(rest, "more move")
         ));
     }
+
     lines
 }
 
@@ -325,6 +333,7 @@ fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
             "all brokers".to_owned(),
         ),
     };
+
     let value = |value: &Option<String>| match value {
         Some(value) => setting_text(&change.name, value),
         None => "the default".to_owned(),
@@ -382,9 +391,11 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
             duration_text(Duration::from_secs(seconds))
         ));
     }
+
     if let Some(rate) = preview.throttle_bytes_per_s {
         copy.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
     }
+
     let mut lines = vec![copy];
     if let Some((broker, bytes)) = preview
         .busiest_broker
@@ -392,6 +403,7 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
     {
         lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
     }
+
     lines.extend(preview.fullest_disk.as_ref().map(disk_text));
     lines
 }
@@ -419,6 +431,7 @@ fn retention_text(forecast: &RetentionForecast) -> String {
             "Kafka deletes {amount} of {} on all disks together",
             bytes_text(forecast.bytes_now)
         );
+
         return match most.saturating_sub(likely) {
             _ if most == 0 => format!("{deletes} yet, only later what exceeds the new limit"),
             more if more <= likely / 10 => format!("{deletes}, within minutes"),
@@ -434,6 +447,7 @@ fn retention_text(forecast: &RetentionForecast) -> String {
             ),
         };
     }
+
     let then = forecast.bytes_then.map_or_else(
         || "without limit".to_owned(),
         |then| format!("to {}", bytes_text(then)),
@@ -462,6 +476,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
             format!(" (now {before})")
         }
     };
+
     let before = changes().map(|change| change.from.len()).min()?;
     let after = changes().map(|change| change.to.len()).min()?;
     let mut parts = vec![format!(
@@ -477,6 +492,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
         };
         parts.push(format!("in {}{now}", count_text(after, "rack")));
     }
+
     let topics: BTreeSet<TopicId> = changes().map(|change| change.partition.topic).collect();
     let min_isr: BTreeSet<u16> = topics
         .iter()
@@ -489,6 +505,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
         (Some(lowest), Some(highest)) => format!("; min.insync.replicas is {lowest} to {highest}"),
         _ => String::new(),
     };
+
     let at_least = if topics.len() > 1 { "at least " } else { "" };
     let leaders = plan.preview.leaders_percent.map(|(before, after)| {
         format!("; the broker with the most leaders has {after} % of the mean, now {before} %")
@@ -610,6 +627,7 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
                     )
                 },
             );
+
             text!(
                 "If as much continues to arrive as now, the disk of {broker} is full in {}. {fits}",
                 duration_text(Duration::from_secs(*within_s))
@@ -683,6 +701,7 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
         | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
         _ => None,
     };
+
     let patch = match refusal {
         ChangeRefusal::OwnedByTool { patch, .. } => Some(patch.clone()),
         _ => None,
@@ -693,6 +712,7 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
         | ChangeRefusal::FewerRacks { excluded, .. } => excluded_text(excluded),
         _ => Text::default(),
     };
+
     RefusalParts {
         why: reason(refusal) + &excluded,
         instead: nearest.map(|request| actions::change(request)),
@@ -714,6 +734,7 @@ fn excluded_text(excluded: &ExcludedBrokers) -> Text {
             actions::end_maintenance(*broker)
         )
     });
+
     drained.chain(in_maintenance).take(NAMES_MAX).collect()
 }
 
@@ -1005,6 +1026,7 @@ mod tests {
             change(1, &[2, 1], &[2, 1, 3]),
             change(2, &[1, 3], &[1, 3, 2]),
         ];
+
         let preview = ChangePreview {
             retention: None,
             bytes: Some(12_300_000_000),
@@ -1019,6 +1041,7 @@ mod tests {
             leaders_percent: None,
             racks: Some((2, 3)),
         };
+
         let plan = ChangePlan {
             preview,
             warnings: vec![ChangeWarning::SharedRacks { partitions: 1 }],
@@ -1028,6 +1051,7 @@ mod tests {
                 vec![ChangeStep::Reassign { partitions }],
             )
         };
+
         expect![[r#"
             Set the replicas of topic orders to 3.
 
@@ -1057,6 +1081,7 @@ mod tests {
             from: Some("604800000".to_owned()),
             to: Some("86400000".to_owned()),
         };
+
         let steps = vec![ChangeStep::ChangeSettings {
             settings: vec![setting],
         }];
@@ -1094,6 +1119,7 @@ mod tests {
                 ..ChangedSince::default()
             }),
         ];
+
         expect![[r#"
             Move the replicas back to broker 1.
 
@@ -1123,6 +1149,7 @@ mod tests {
             existing: 3,
             replicas: vec![ids(&[1, 2]), ids(&[2, 3])],
         };
+
         let warnings = vec![
             ChangeWarning::KeysMoveToOtherPartitions,
             ChangeWarning::ConsumersMissRecords,
@@ -1135,6 +1162,7 @@ mod tests {
             what: BalanceGoal::Leaders,
             bytes_max: None,
         };
+
         let partitions = (0..40)
             .map(|number| change(number, &[1, 2], &[2, 1]))
             .collect();
@@ -1144,6 +1172,7 @@ mod tests {
             vec![ChangeStep::MoveLeaders { partitions }],
         );
         leaders.preview.leaders_percent = Some((200, 104));
+
         expect![[r#"
             Give topic orders 5 partitions in total.
 
@@ -1182,6 +1211,7 @@ mod tests {
             settings: vec!["retention.ms of orders".to_owned()],
             ..ChangedSince::default()
         };
+
         let refusals = [
             ChangeRefusal::UnknownTopic {
                 topic: topic(),
@@ -1246,6 +1276,7 @@ mod tests {
                 .into(),
             },
         ];
+
         expect![[r#"
             There is no topic orders. Similar names: orders-v2.
             There is no broker 7. Brokers: b1, b2, b3.

@@ -38,6 +38,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
             )
         });
     };
+
     let end: Text = match demotion.until_wall_ms {
         None => text!("To give its leadership back: {}", actions::promote(broker)),
         Some(ms) if view.now_wall_ms < ms => {
@@ -58,6 +59,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
         Some(_) if in_maintenance => "It gets its leadership back after the maintenance".into(),
         Some(_) => "It gets its leadership back when it is healthy and in sync".into(),
     };
+
     let leads: Text = match led {
         0 => Text::default(),
         _ => text!(

@@ -31,6 +31,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         ),
         style,
     ));
+
     for (broker, address) in &checkup.unreachable {
         let problem = format!(
             "{broker} tells clients to use {}, which Tanist cannot reach. Check that it runs, \
@@ -39,12 +40,14 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         );
         text.push(&text!("\n{}", wrap(&problem, style)));
     }
+
     if let Some(problem) = checkup.no_offsets_topic {
         text.push(&text!(
             "\n{}",
             wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)
         ));
     }
+
     text.push("\nIf a broker fails, clients wait\n");
     text.push(&outlooks(checkup, style));
     text.push(&improvements(checkup, style));
@@ -54,6 +57,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         (&checkup.unneeded_rights, "the cluster"),
         (&checkup.unneeded_topic_rights, "topics"),
     ];
+
     let unneeded = unneeded
         .into_iter()
         .filter(|(operations, _)| !operations.is_empty());
@@ -68,6 +72,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         );
         text.push(&text!("\n{}", wrap(&line, style)));
     }
+
     text
 }
 
@@ -112,6 +117,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
             "connected producers",
         ],
     );
+
     for outlook in checkup.outlooks() {
         let failure = match outlook.failure {
             BrokerFailure::Crash => "the process dies",
@@ -127,8 +133,10 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
             outlook.connected,
         ]
         .map(outage_text);
+
         rows.add_row([failure.to_owned()].into_iter().chain(times));
     }
+
     if checkup.lacks_other_replicas {
         let remedy = match checkup.brokers {
             0 | 1 => {
@@ -143,6 +151,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
         };
         return table_text(&rows).to_text() + &wrap(&remedy, style);
     }
+
     let now = match checkup.settings.mode {
         Mode::Auto => "",
         Mode::Observe | Mode::Approve => "\"With Tanist\" means: if act.mode is \"auto\". ",
@@ -158,6 +167,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
         count_text(checkup.partitions_per_broker, "partition"),
         checkup.session_timeout.as_millis()
     );
+
     let isolation = match checkup.settings.isolate_after {
         Some(after) => format!("isolate.command frees them after {} s.", after.as_secs()),
         None => {
@@ -171,6 +181,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
          without Tanist: 30 s in Java (request.timeout.ms), 60 s in librdkafka \
          (socket.timeout.ms). You can lower these settings. {isolation}"
     );
+
     let mut text = table_text(&rows).to_text() + &wrap(&basis, style) + &wrap(&connected, style);
     if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
         let fallback = format!(
@@ -183,6 +194,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
     } else {
         text.push(&text!("\n{}", fast_failovers(checkup, style)));
     }
+
     text
 }
 
@@ -207,6 +219,7 @@ fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
                 ),
             }
         });
+
     wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }
 
@@ -222,6 +235,7 @@ fn improvements(checkup: &Checkup, style: Style) -> Text {
     if found.is_empty() {
         return Text::default();
     }
+
     let mut grants: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     let mut lines = Vec::new();
     for improvement in found {
@@ -241,9 +255,11 @@ fn improvements(checkup: &Checkup, style: Style) -> Text {
             }),
         }
     }
+
     if !grants.is_empty() {
         lines.push("`tanist doctor --acls` prints the commands that grant missing rights.");
     }
+
     let mut text = text!("\nWhat would help\n");
     for ((operation, resource), purposes) in grants {
         let line = format!(
@@ -252,6 +268,7 @@ fn improvements(checkup: &Checkup, style: Style) -> Text {
         );
         text.push(&wrap(&line, style));
     }
+
     text.extend(
         lines
             .into_iter()
@@ -275,6 +292,7 @@ fn abilities(checkup: &Checkup, style: Style) -> String {
         };
         rows.add_row([purpose(*ability).to_owned(), possible]);
     }
+
     table_text(&rows)
 }
 
@@ -335,6 +353,7 @@ mod tests {
                 timeout: Duration::from_secs(3),
             },
         };
+
         checkup(&view, Style::plain(110)).plain()
     }
 
@@ -422,6 +441,7 @@ mod tests {
               Kafka itself removes the broker.
         "#]]
         .assert_eq(&first_part(&[(Ability::RemoveFromIsr, refused)]));
+
         let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr]
             .map(|ability| (ability, Access::MissingRight));
         expect![[r#"

@@ -27,6 +27,7 @@ pub(super) fn events(view: &EventsView, style: Style) -> Text {
             style,
         );
     };
+
     if view.events.is_empty() {
         let since = utc_seconds(recorded_since);
         return wrap(
@@ -34,10 +35,12 @@ pub(super) fn events(view: &EventsView, style: Style) -> Text {
             style,
         );
     }
+
     let mut table = table(style, &["time (utc)", "what changed"]);
     for (time, what) in event_rows(view) {
         table.add_row([time, what]);
     }
+
     let left_out = match view.left_out {
         0 => Text::default(),
         number => {
@@ -51,6 +54,7 @@ pub(super) fn events(view: &EventsView, style: Style) -> Text {
             )
         }
     };
+
     text!(
         "{}{}\nNow it is {}.\n",
         left_out,
@@ -73,6 +77,7 @@ pub fn event_rows(view: &EventsView) -> Vec<(String, String)> {
             .into_iter()
             .map(move |line| (time.clone(), line))
     });
+
     rows.collect()
 }
 
@@ -90,6 +95,7 @@ fn lines(moment: &[ClusterEvent]) -> Vec<String> {
             moved.entry(*from).or_default().push((*to, partitions));
         }
     }
+
     moment
         .iter()
         .filter_map(|event| match &event.change {
@@ -109,6 +115,7 @@ fn moved_leaders(from: BrokerId, moved: &[(BrokerId, &NamedPartitions)]) -> Stri
     for (topic, ranges) in moved.iter().flat_map(|(_, partitions)| *partitions) {
         all.entry(topic.clone()).or_default().extend(ranges);
     }
+
     all.values_mut().for_each(|ranges| *ranges = joined(ranges));
     match moved {
         [(to, _)] => format!("{to} leads {} (before: {from})", partitions_text(&all)),
@@ -265,6 +272,7 @@ fn partitions_text(partitions: &NamedPartitions) -> String {
             format!("{topic}-{from}..{to}")
         }
     };
+
     let named = join_commas(ranges.iter().take(RANGES_MAX).map(range_text));
     let rest: i64 = ranges
         .iter()
@@ -301,6 +309,7 @@ pub fn past_partition(view: &PastPartitionView) -> String {
             } else {
                 format!(" ({})", span.join(", "))
             };
+
             let isr = match isr {
                 None => String::new(),
                 Some(isr) if isr.is_empty() => " No replica was in sync.".to_owned(),
@@ -361,6 +370,7 @@ mod tests {
             to,
             partitions,
         };
+
         let fenced = Some(BrokerState::Fenced);
         let active = Some(BrokerState::Active);
         let setting = |from: &str, to: &str| ClusterChange::TopicSetting {
@@ -408,6 +418,7 @@ mod tests {
                 setting("604800000", ""),
             ],
         ];
+
         let timed = (0..).zip(moments).flat_map(|(minute, changes)| {
             changes.into_iter().map(move |change| ClusterEvent {
                 wall_ms: START_MS + 60_000 * minute,
@@ -421,6 +432,7 @@ mod tests {
             left_out: 7,
             recorded_since_wall_ms: Some(START_MS),
         };
+
         expect![[r#"
             7 earlier changes are not shown: add --topic, --partition or --broker, or a shorter --since
             TIME (UTC)           WHAT CHANGED
@@ -440,6 +452,7 @@ mod tests {
             Now it is 03:11:00 UTC.
         "#]]
         .assert_eq(&events(&view, Style::plain(110)).plain());
+
         let none = EventsView {
             events: Vec::new(),
             left_out: 0,
@@ -449,6 +462,7 @@ mod tests {
             No such change. This node has recorded changes since 2026-11-22 03:10:00 UTC.
         "#]]
         .assert_eq(&events(&none, Style::plain(110)).plain());
+
         expect![[r#"
             This node has not recorded any change yet: see `tanist status`.
         "#]]
@@ -489,6 +503,7 @@ mod tests {
                 since_wall_ms: START_MS + 90_000,
             },
         ];
+
         let text = |state| {
             let partition = "orders-7".parse().unwrap();
             past_partition(&PastPartitionView {

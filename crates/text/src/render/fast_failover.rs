@@ -75,6 +75,7 @@ pub(super) fn untested_releases(
             text!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\".")
         }
     };
+
     let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
     Some(text!(
         "Fast failovers are not tested on {} (tested: {tested}). {}",
@@ -99,9 +100,11 @@ pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
             count_text(*lost_replicas, "partition")
         ));
     }
+
     if let Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(left)))) = state {
         clauses.push(left_in_isr(left));
     }
+
     clauses.extend(open_requests.iter().map(|request| {
         format!(
             "{}, so their failback and other changes wait",

@@ -93,6 +93,7 @@ pub fn duration_text(span: Duration) -> String {
     };
     let ms = span.as_millis();
     let s = span.as_secs();
+
     match ms {
         0..1000 => format!("{ms} ms"),
         1000..60_000 if ms % 1000 == 0 => format!("{s} s"),
@@ -333,6 +334,7 @@ fn ranges_text<T: PartialEq>(
             _ => runs.push((topic, number, number)),
         }
     }
+
     let others = runs.iter().skip(PARTITION_RANGES_MAX);
     let left_out: usize = others
         .map(|(_, from, to)| usize::try_from(to - from + 1).unwrap_or(1))
@@ -349,9 +351,11 @@ fn ranges_text<T: PartialEq>(
                 }
             }),
     );
+
     if left_out > 0 {
         text.push_str(&format!(" and {left_out} more"));
     }
+
     if text.is_empty() {
         "no partitions".to_owned()
     } else {
@@ -370,6 +374,7 @@ pub(super) fn table(style: Style, head: &[&str]) -> Table {
     if style.colour == super::Colour::Ansi {
         table.enforce_styling();
     }
+
     table.set_header(
         head.iter()
             .map(|word| word.to_uppercase())
@@ -398,6 +403,7 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let width = usize::from(style.width.max(20));
     let mut text = indent.to_text();
     let mut column = indent.len();
+
     for (index, word) in unbroken_parts(&line).iter().enumerate() {
         let length = word.plain().chars().count();
         if index > 0 && width < column + 1 + length {
@@ -410,6 +416,7 @@ pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
         text += word;
         column += length;
     }
+
     text + "\n"
 }
 
@@ -424,6 +431,7 @@ fn unbroken_parts(line: &Text) -> Vec<Text> {
             word.push_part(part.clone());
             continue;
         };
+
         for (index, piece) in plain.split(' ').enumerate() {
             if index > 0 && is_quoted {
                 word += " ";
@@ -434,6 +442,7 @@ fn unbroken_parts(line: &Text) -> Vec<Text> {
             is_quoted ^= piece.matches('`').count() % 2 == 1;
         }
     }
+
     words.push(word);
     words.retain(|word| !word.is_empty());
     words
@@ -455,9 +464,11 @@ mod tests {
             (7_200_000, "2 h"),
             (90_000_000, "1 d 1 h"),
         ];
+
         for (ms, text) in cases {
             assert_eq!(duration_text(Duration::from_millis(ms)), text);
         }
+
         assert_eq!(
             precise_duration_text(Duration::from_micros(9_990)),
             "9.9 ms"
@@ -468,9 +479,11 @@ mod tests {
             (45_900_000_000, "45 GB"),
             (1 << 50, "1125 TB"),
         ];
+
         for (bytes, text) in sizes {
             assert_eq!(bytes_text(bytes), text);
         }
+
         assert_eq!(utc_text(1_795_316_401_007), "2026-11-22 03:00:01.007");
     }
 
@@ -486,6 +499,7 @@ mod tests {
             wrapped(quoted),
             "See\n  `tanist change show chg-31 --watch`\n  for more.\n"
         );
+
         let line = crate::text!(
             "Add them now: {}.",
             crate::actions::command("tanist change replicas orders 3")
@@ -519,6 +533,7 @@ mod tests {
             names.partitions(&set(&[0, 1, 2, 7])),
             "orders-0..2, orders-7"
         );
+
         assert_eq!(names.partitions(&PartitionSet::default()), "no partitions");
         let odd: Vec<i32> = (0..20).map(|number| number * 2).collect();
         assert!(
@@ -530,6 +545,7 @@ mod tests {
             TopicNames::default().partitions(&set(&[0, 7])),
             "2 partitions"
         );
+
         assert_eq!(
             TopicNames::number_only().partitions(&set(&[0, 1, 4])),
             "p0..1, p4"

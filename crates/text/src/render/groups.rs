@@ -43,6 +43,7 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
         if rows.is_empty() {
             return String::new();
         }
+
         let mut table = table(style, &[first, &PROGRESS_COLUMNS].concat());
         for (cells, progress) in rows {
             table.add_row(
@@ -52,8 +53,10 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
                     .collect::<Vec<_>>(),
             );
         }
+
         format!("\n{}", table_text(&table))
     };
+
     if let (Some(_), [group]) = (&view.query.name, view.groups.as_slice()) {
         let members = group.members.iter().map(|row| {
             (
@@ -65,6 +68,7 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
                 row.progress,
             )
         });
+
         let partitions = group
             .partitions
             .iter()
@@ -83,6 +87,7 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
                     .collect(),
             );
     }
+
     let explained = explained(view).map(|group| {
         let sentences = [verdict(group, now).into()]
             .into_iter()
@@ -93,6 +98,7 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
             actions::group(&group.name)
         )
     });
+
     let rows = view.groups.iter().map(|group| {
         (
             vec![
@@ -103,6 +109,7 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
             group.progress,
         )
     });
+
     lines(
         [headline(view).into()]
             .into_iter()
@@ -144,6 +151,7 @@ pub fn headline(view: &GroupsView) -> String {
         0 => String::new(),
         some => format!(", and the lag of {some} is not known"),
     };
+
     match (view.in_trouble, view.not_known, view.count) {
         (_, _, 0) => format!("Tanist sees no consumer groups{of}."),
         (0, 0, 1) => format!("The only consumer group{of} keeps up."),
@@ -172,12 +180,14 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
         lines
             .push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
     }
+
     if !view.silent_brokers.is_empty() {
         lines.push(format!(
             "Groups may be missing, because {} did not answer.",
             join_and(&view.silent_brokers)
         ));
     }
+
     lines
 }
 
@@ -237,6 +247,7 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
         });
         sentences.extend(advice);
     }
+
     sentences.extend(
         group
             .retention
@@ -252,12 +263,14 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
                 ),
             }),
     );
+
     if !group.left_topics.is_empty() {
         sentences.push(text!(
             "It no longer reads {}, so the records there do not count.",
             join_and(&group.left_topics)
         ));
     }
+
     sentences.extend(group.jumps.iter().map(|jump| jump_text(jump, now_wall_ms)));
     sentences
 }
@@ -318,6 +331,7 @@ fn missing_evidence_text(
         };
         (format!("the {what} is not known, because {why}"), None)
     };
+
     match missing {
         MissingEvidence::TooEarly => {
             not_known("Tanist has to watch the group for some more minutes")
@@ -397,6 +411,7 @@ fn cause_text(
         read_per_min: 0,
         written_per_min: 0,
     });
+
     let lowest_per_min = match diagnosis.cause {
         LagCause::MoreTraffic { before_per_min } => read_per_min.min(before_per_min),
         _ => read_per_min.min(written_per_min),
@@ -406,6 +421,7 @@ fn cause_text(
     let written = rate_text(written_per_min);
     let speeds = format!("reads {read} from {partition}, and the producers write {written}");
     let see_status = text!("See `{}`.", actions::status());
+
     let (text, advice): (String, Text) = match *cause {
         LagCause::NoCoordinator(Some(broker)) => (
             format!("its coordinator {broker} does not answer"),
@@ -512,6 +528,7 @@ fn cause_text(
         LagCause::CatchingUp => return (format!("the group is catching up: it {speeds}"), None),
         LagCause::Unknown(missing) => return missing_evidence_text(group, diagnosis, missing),
     };
+
     (text, Some(advice))
 }
 
@@ -559,6 +576,7 @@ pub fn progress_cells(progress: Progress, now_wall_ms: u64) -> [String; 4] {
             Pace::Same => "as fast as producers",
             Pace::Faster => "faster than producers",
         });
+
     let (time, records) = match progress.lag.records {
         records if progress.is_known() => (lag_time(progress), records.to_string()),
         0 => ("unknown".to_owned(), "unknown".to_owned()),
@@ -633,12 +651,14 @@ pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertTe
             ) => cause_text(group, found, now_wall_ms).0,
             _ => "a partition has unread records, but no commits".to_owned(),
         };
+
         text!(
             "{}: {cause}. Details: {}",
             chosen_name(&group.name),
             actions::group(&group.name)
         )
     };
+
     Some(AlertText::new(
         title,
         groups.iter().take(EXPLAINED_MAX).map(detail).collect(),
@@ -658,6 +678,7 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
     } else {
         "will soon delete"
     };
+
     let title = match groups {
         [] => return None,
         [group] => format!(
@@ -669,6 +690,7 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
             groups.len()
         ),
     };
+
     let detail = |group: &&GroupView| {
         let name = chosen_name(&group.name);
         let topic = &group.retention.as_ref()?.topic;

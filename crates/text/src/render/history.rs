@@ -30,6 +30,7 @@ pub(super) fn records(entries: &[AuditEntry], style: Style) -> Text {
     if entries.is_empty() {
         return "no matching records\n".into();
     }
+
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     let mut table = table(style, &["record", "time (UTC)", "about", "what happened"]);
     let subjects = subjects(entries);
@@ -44,6 +45,7 @@ pub(super) fn records(entries: &[AuditEntry], style: Style) -> Text {
             summary(record, &names).plain(),
         ]);
     }
+
     text!(
         "{}\nDetails of a record: {}\n",
         table_text(&table),
@@ -63,6 +65,7 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
         _ => false,
     };
     let mut names = BTreeMap::new();
+
     for record in entries.iter().map(|entry| &entry.record) {
         let Some(id) = record.incident else { continue };
         if is_about_change(record) {
@@ -71,6 +74,7 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
             names.entry(id).or_insert_with(|| id.to_string());
         }
     }
+
     names
 }
 
@@ -143,6 +147,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
                     fast_failover::open_request(request.partitions.len(), &request.held_by)
                 )
             });
+
             // Tanist cannot see what `isolate.command` has done.
             let has_failed = outcome
                 .steps
@@ -157,6 +162,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
                 _ if has_failed => "isolate.command has failed",
                 status => sentences::outcome(status),
             };
+
             text!(
                 "{}: {result}{}",
                 plan_name(&outcome.plan),
@@ -262,6 +268,7 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
     lines.extend(
         finding_of(&record.body).map(|finding| text!("  {}", sentences::evidence(finding))),
     );
+
     match &record.body {
         Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
         Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
@@ -275,6 +282,7 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
         }
         _ => {}
     }
+
     let incident = record
         .incident
         .map(|incident| format!(" of {incident}"))
@@ -294,6 +302,7 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
             record.policy.short()
         ),
     ]));
+
     lines.extend(hash.map(|hash| text!("hash {hash}")));
     lines.iter().map(|line| wrap(line, style)).collect()
 }
@@ -304,6 +313,7 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
         lines.push(format!("Finding: {}", sentences::finding(finding)));
         lines.push(format!("  {}", sentences::evidence(finding)));
     }
+
     lines.extend(
         decision
             .ruling
@@ -315,6 +325,7 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
             .review
             .map(|review| format!("Review: {}", outcome(review))),
     );
+
     lines.extend(
         decision
             .plan
@@ -353,6 +364,7 @@ pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
             count_text(faults, "fault")
         ),
     }];
+
     lines.extend(
         found
             .faults
@@ -375,6 +387,7 @@ pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
         };
         lines.push(format!("  {}: {result}", head_source_text(copy.source)));
     }
+
     lines.iter().map(|line| wrap(line, style)).collect()
 }
 

@@ -44,9 +44,11 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
                 continue;
             }
         };
+
         leaders.extend(new_partitions.iter().filter_map(|brokers| brokers.first()));
         replicas.extend(new_partitions.iter().flatten());
     }
+
     let facts = plan_lines(plan, None, topology).into_iter();
     let mut lines = vec![request_text(&plan.request)];
     lines.extend(facts.map(|(label, line)| format!("{label}: {}", line.plain())));

@@ -70,12 +70,14 @@ pub(super) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
                     .into_iter()
                     .find(|brokers| !brokers.is_empty())
             });
+
             let blamed: BTreeSet<_> = blamed.flatten().collect();
             let cause = if blamed.is_empty() {
                 String::new()
             } else {
                 format!(", because of {}", join_and(blamed))
             };
+
             // The headline counts only the partitions with the worst effect.
             if several
                 .iter()
@@ -88,6 +90,7 @@ pub(super) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
             }
         }
     };
+
     full_sentence(reason.trim_start_matches([',', ' ']))
 }
 
@@ -132,6 +135,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
         since_wall_ms,
         ..
     } = impact;
+
     let since = since_wall_ms
         .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
         .unwrap_or_default();
@@ -185,6 +189,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
                 .iter()
                 .map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker)))
                 .collect();
+
             (
                 format!(
                     ", because {disk} {} {}",
@@ -207,6 +212,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             text!(" {}.", start_or_restart(down, hung)),
         ),
     };
+
     (since + &cause, next)
 }
 
@@ -222,6 +228,7 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
     } = view;
     let lent: u32 = led_by.values().sum();
     let borrowed: u32 = leads_for.values().sum();
+
     let why: Text = if led < mean && lent > 0 {
         let lead = if led_by.len() == 1 { "leads" } else { "lead" };
         text!(
@@ -242,6 +249,7 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
             actions::balance(BalanceGoal::Leaders)
         )
     };
+
     text!(
         "{broker} leads {}, and the mean is {mean}. {}",
         count_text(*led, "partition"),
@@ -276,6 +284,7 @@ pub fn add_leadership(
     if explanation.found == AnswerFound::Yes {
         lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
     }
+
     (explanation.lines, explanation.actions) = Text::to_lines(&lines);
     explanation.found = AnswerFound::Yes;
 }

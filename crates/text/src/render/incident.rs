@@ -128,6 +128,7 @@ pub fn incident_story(
     let last_failure = failures_in(&records).next_back()?;
     let report = IncidentReport::from_records(last_failure, session_timeout)?;
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
+
     // The plan that worked, or else the last one.
     let plans = failover_plans(last_failure.iter().copied());
     let worked = plans
@@ -138,6 +139,7 @@ pub fn incident_story(
         .map_or((None, None), |(decision, outcome)| {
             (Some(*decision), *outcome)
         });
+
     let finding = decision.and_then(|decision| decision.finding.as_ref());
     let finding = finding.or_else(|| {
         last_failure
@@ -147,6 +149,7 @@ pub fn incident_story(
     let choices = decision
         .and_then(|decision| decision.plan.as_ref())
         .map(|plan| &plan.choices);
+
     Some(IncidentStory {
         headline: headline(&report),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
@@ -195,6 +198,7 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::Failed(_) => "Tanist's plan did not work".to_owned(),
         IncidentResponse::Unfinished => "Tanist is working on it".to_owned(),
     };
+
     full_sentence(&format!(
         "{}, and {result}",
         sentences::problem(report.kind, report.broker)
@@ -287,6 +291,7 @@ fn stages(
             FailoverStage::Verified | FailoverStage::VerifiedByOne
         )
     };
+
     let count = entries
         .iter()
         .position(is_confirmed)
@@ -320,6 +325,7 @@ fn stages(
                 ("Verified", "One broker shows the new leaders.".to_owned())
             }
         };
+
         let waits_for_kafka =
             is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
         let waited_for = if waits_for_kafka {
@@ -334,6 +340,7 @@ fn stages(
             text,
         }
     };
+
     let last_answer = Stage {
         after: Duration::ZERO,
         waited_for: WaitedFor::Tanist,
@@ -372,6 +379,7 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
             },
         }
     };
+
     finding.votes.iter().map(vote).collect()
 }
 
@@ -400,6 +408,7 @@ fn plan_facts(
             }
         },
     );
+
     Some(PlanFacts {
         digest,
         steps: plan
@@ -443,6 +452,7 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
             },
         }
     });
+
     let mut candidates: Vec<CandidateText> = candidates.collect();
     candidates.sort_by_key(|candidate| {
         (
@@ -472,6 +482,7 @@ pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText>
         summary: capitalized(&summary(&entry.record, &names).plain()),
         details: record_text(entry, Style::plain(u16::MAX)).plain(),
     };
+
     entries.iter().map(text).collect()
 }
 
@@ -494,6 +505,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     if view.incidents.is_empty() {
         return text;
     }
+
     let mut table = table(
         style,
         &[
@@ -506,6 +518,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
             "tanist",
         ],
     );
+
     for one in &view.incidents {
         table.add_row([
             one.id.to_string(),
@@ -517,6 +530,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
             response_text(one),
         ]);
     }
+
     text.push(&format!("\n{}\n", table_text(&table)));
     if view.has_more {
         text.push(&wrap(
@@ -524,6 +538,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
             style,
         ));
     }
+
     let basis = text!(
         "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was \
          measured. Details: {}",
@@ -534,6 +549,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     let has_moved = |report: &&IncidentReport| {
         report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
     };
+
     if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
         text.push(&wrap(
             &text!(
@@ -543,6 +559,7 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
             style,
         ));
     }
+
     text
 }
 
@@ -559,6 +576,7 @@ fn pages(view: &IncidentsView, style: Style) -> String {
         let paged_after = duration_text(Duration::from_millis(
             page.sent_wall_ms.saturating_sub(page.began_wall_ms),
         ));
+
         table.add_row([
             utc_seconds(page.began_wall_ms),
             lasted,
@@ -566,6 +584,7 @@ fn pages(view: &IncidentsView, style: Style) -> String {
             escape(&page.title),
         ]);
     }
+
     if view.pages.is_empty() {
         String::new()
     } else {
@@ -602,12 +621,14 @@ pub fn consumer_groups(view: &GroupsView) -> String {
             format!("{named} and {} more", count - NAMED_MAX)
         }
     };
+
     if !silent_brokers.is_empty() {
         text.push_str(&format!(
             " (perhaps more, because {} did not answer)",
             join_and(silent_brokers)
         ));
     }
+
     text
 }
 
@@ -643,6 +664,7 @@ pub fn totals(view: &IncidentsView) -> String {
             time_text(oldest.unwrap_or(asked), view.now_wall_ms)
         ),
     };
+
     let failures: Vec<&IncidentReport> = view
         .incidents
         .iter()
@@ -653,6 +675,7 @@ pub fn totals(view: &IncidentsView) -> String {
         .iter()
         .map(|page| page_time(page, view.now_wall_ms))
         .sum();
+
     let paged = match view.pages.len() {
         0 => String::new(),
         count => format!(
@@ -664,6 +687,7 @@ pub fn totals(view: &IncidentsView) -> String {
     if failures.is_empty() {
         return format!("{period}, no leader has failed.{paged}");
     }
+
     let sum = |wait: &dyn Fn(&IncidentReport) -> Option<Duration>| {
         failures
             .iter()
@@ -677,6 +701,7 @@ pub fn totals(view: &IncidentsView) -> String {
     } else {
         format!("{} times", failures.len())
     };
+
     let mut text = format!(
         "{period}, leaders have failed {times}. Their partitions had no working leader for {} in \
          total.",
@@ -688,6 +713,7 @@ pub fn totals(view: &IncidentsView) -> String {
             duration_text(alone)
         ));
     }
+
     if failures
         .iter()
         .any(|incident| incident.in_mode_auto.is_some())
@@ -698,6 +724,7 @@ pub fn totals(view: &IncidentsView) -> String {
             duration_text(auto)
         ));
     }
+
     text + &paged
 }
 
@@ -713,6 +740,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     if !story.reason.is_empty() {
         text.push_str(&format!(" {}", story.reason.plain()));
     }
+
     let end = report.end.map_or_else(
         || "still open".to_owned(),
         |end| {
@@ -723,6 +751,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             )
         },
     );
+
     text.push_str(&format!(
         "\n\
          \n\
@@ -735,6 +764,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         outage_text(report, now_wall_ms),
         kafka_alone_with_source(report.kafka_alone),
     ));
+
     let mut section = |title: &str, head: &[&str], rows: Vec<Vec<String>>| {
         if rows.is_empty() {
             return;
@@ -749,6 +779,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             text.push_str(&format!("| {} |\n", cells.join(" | ")));
         }
     };
+
     let stage = |stage: &Stage| {
         vec![
             precise_duration_text(stage.after),
@@ -761,6 +792,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         &["Time", "Stage", "What happened"],
         story.stages.iter().map(stage).collect(),
     );
+
     let vote = |vote: &VoteText| {
         vec![
             vote.node.to_string(),
@@ -773,6 +805,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         &["Node", "Answer of the broker", "Vote"],
         story.votes.iter().map(vote).collect(),
     );
+
     let candidates = story.choices.iter().flat_map(|choice| {
         choice.candidates.iter().map(|candidate| {
             let score = candidate
@@ -786,6 +819,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             ]
         })
     });
+
     section(
         "Who could lead",
         &["Partitions", "Broker", "Score", "Why"],
@@ -798,6 +832,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             record.summary.clone(),
         ]
     };
+
     section(
         "Records",
         &["Record", "Time (UTC)", "What happened"],

@@ -24,10 +24,12 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
             ("kind".to_owned(), kind),
         ]),
     };
+
     let actions = actions_of(answer);
     if !actions.is_empty() {
         fields.insert("actions".to_owned(), serde_json::to_value(actions)?);
     }
+
     Ok(format!("{}\n", Value::Object(fields)))
 }
 
@@ -71,6 +73,7 @@ mod tests {
             line,
             "{\"done\":{\"plan\":null,\"record\":7},\"kind\":\"done\",\"version\":1}\n"
         );
+
         assert_eq!(
             answer(&OperatorResponse::OutcomeUnknown).unwrap(),
             concat!(
@@ -83,6 +86,7 @@ mod tests {
             term: Term(3),
             reachable_nodes: vec![NodeId(1)],
         };
+
         assert!(answer(&lost).unwrap().contains("\"kind\":\"no_quorum\""));
     }
 }

@@ -76,6 +76,7 @@ pub fn overview(
         .alerts
         .iter()
         .filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
+
     let (first, others): (Vec<_>, Vec<_>) =
         urgent.partition(|alert| Some(*alert) == headline_alert(view));
     let steps = first.iter().flat_map(|alert| AlertText::of(alert).details);
@@ -87,6 +88,7 @@ pub fn overview(
         .changes
         .iter()
         .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+
     // An incident says what to do about its broker.
     let has_incident = |broker: &BrokerId| {
         view.incidents
@@ -101,6 +103,7 @@ pub fn overview(
         .chain(open_restart(view.restart.as_ref()));
     let mut to_do: Vec<Text> = Vec::new();
     let hindrances = super::status::hindrances(view, str::to_owned).into_iter();
+
     for line in hindrances
         .chain(advice)
         .chain(steps)
@@ -111,6 +114,7 @@ pub fn overview(
             to_do.push(line);
         }
     }
+
     Overview {
         urgency,
         headline,
@@ -151,12 +155,14 @@ fn verdict(
                 *sum = sum.saturating_add(*count);
             }
         }
+
         return (
             Urgency::Outage,
             impact_headline(&whole),
             impacts_reason(&view.impacts, view.now_wall_ms),
         );
     }
+
     if let Some(page) = headline_alert(view) {
         let since = format!("Since {}.", time_text(page.since_wall_ms, view.now_wall_ms));
         return (
@@ -165,6 +171,7 @@ fn verdict(
             since,
         );
     }
+
     if let Some(others) = super::status::cut_off_from(view) {
         let more = "They still replace failed brokers if they reach each other, and otherwise only \
                     Kafka does.";
@@ -174,6 +181,7 @@ fn verdict(
             more.to_owned(),
         );
     }
+
     if view.quorum == Quorum::Lost {
         return (
             Urgency::Unknown,
@@ -181,6 +189,7 @@ fn verdict(
             "Its nodes have no leader.".to_owned(),
         );
     }
+
     match partition_count {
         // A user without rights sees an empty cluster, too.
         Some(0) if !view.missing.contains(&MissingData::Topology) => (
@@ -197,6 +206,7 @@ fn verdict(
                 );
                 return (Urgency::AtRisk, headline, more);
             }
+
             let headline = if count == 1 {
                 "The only partition is served.".to_owned()
             } else {
@@ -210,6 +220,7 @@ fn verdict(
             } else {
                 Urgency::Fine
             };
+
             (
                 urgency,
                 headline,
@@ -246,6 +257,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         failback,
         ..
     } = incident;
+
     let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
     let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
     let done: Text = match (state, failback) {
@@ -295,6 +307,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         }
         (None, None) => "Tanist has not decided yet.".into(),
     };
+
     let consequences = super::fast_failover::consequences(incident);
     let done = consequences
         .iter()
@@ -334,6 +347,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if kind.has_stopped() => Some(format!("Start {broker} again.")),
         _ => Some(format!("Check {broker}.")),
     };
+
     let happened = if kind.is_gray() && failback.is_some() {
         format!(
             "{}. Noticed at {noticed_at}.",
@@ -350,6 +364,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             sentences::problem(*kind, *broker)
         )
     };
+
     let plan = match state {
         Some(IncidentState::PendingApproval(plan)) => Some(*plan),
         _ => None,
@@ -395,6 +410,7 @@ mod tests {
             text.starts_with("Tanist cannot act.|") && text.contains("Start the nodes"),
             "{text}"
         );
+
         view.impacts.push(Impact {
             effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
@@ -405,6 +421,7 @@ mod tests {
             topics: [("orders".to_owned(), 3)].into(),
             since_wall_ms: None,
         });
+
         let text = lines(&overview(&view, Some(6), &[]));
         let expected =
             "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down.|";
@@ -448,6 +465,7 @@ mod tests {
             Some(6),
             &[],
         );
+
         assert_eq!(
             lines(&overview),
             "Login fails.|Since 00:00:00 UTC.|Check login."

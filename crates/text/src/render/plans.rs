@@ -19,6 +19,7 @@ pub(super) fn plans(plans: &[PlanView], style: Style) -> Text {
     if plans.is_empty() {
         return "no open plans\n".into();
     }
+
     let mut table = table(
         style,
         &["plan", "incident", "reason", "state", "steps", "risk"],
@@ -38,6 +39,7 @@ pub(super) fn plans(plans: &[PlanView], style: Style) -> Text {
             view.plan.risk.to_string(),
         ]);
     }
+
     text!(
         "{}\nDetails of a plan: {}\n",
         table_text(&table),
@@ -105,6 +107,7 @@ fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
             .iter()
             .flat_map(|ruling| ruling_lines(ruling, &names)),
     );
+
     lines.extend(
         view.review
             .iter()
@@ -116,6 +119,7 @@ fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
         "{}, decided in record {}, digest {}",
         view.incident, view.decision_record, view.digest
     ));
+
     text.extend(lines.iter().map(|line| wrap(line, style)));
     text
 }
@@ -144,11 +148,13 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
             .as_ref()
             .map(|parent| format!("Follows {}", plan_name(parent))),
     );
+
     lines.push("Steps".to_owned());
     lines.extend(plan.steps.iter().flat_map(|step| step_lines(step, names)));
     if !plan.records_at_risk.is_empty() || !plan.left_in_isr.is_empty() {
         lines.push("Side effects".to_owned());
     }
+
     lines.extend(
         plan.left_in_isr
             .chunks(1)
@@ -164,6 +170,7 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
             names.partitions(&risk.partitions)
         ));
     }
+
     lines.push("New leaders (lower scores are better)".to_owned());
     lines.extend(
         plan.choices
@@ -180,6 +187,7 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
             )
         }));
     }
+
     lines
 }
 
@@ -202,6 +210,7 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
             join_commas(&moved.new_replicas),
         )
     }));
+
     if !step.preconditions.is_empty() {
         let preconditions = step
             .preconditions
@@ -209,6 +218,7 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
             .map(|condition| precondition_text(condition, &step.action));
         lines.push(format!("     only if {}", join_and(preconditions)));
     }
+
     lines
 }
 
@@ -241,6 +251,7 @@ pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<Str
             "  {partitions}: {chosen}, the first in the restored replica order"
         )];
     }
+
     let chosen = choice.chosen.map_or_else(
         || "no eligible replica".to_owned(),
         |broker| broker.to_string(),
@@ -252,6 +263,7 @@ pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<Str
         Some(broker) => format!("Kafka alone would choose {broker}"),
         None => "Kafka alone would choose none".to_owned(),
     };
+
     let candidates = choice
         .candidates
         .iter()
@@ -267,6 +279,7 @@ pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<Str
                 )
             }
         });
+
     std::iter::once(format!("  {partitions}: {chosen} ({kafka})"))
         .chain(candidates)
         .collect()

@@ -30,6 +30,7 @@ pub(super) fn probe_error_lines(
         } else {
             format!(" of {}", join_and(brokers))
         };
+
         let remedy = remedy(why, cluster);
         format!(
             "{}{brokers} ({}): {remedy}",
@@ -37,6 +38,7 @@ pub(super) fn probe_error_lines(
             probe_error_name(why)
         )
     };
+
     reasons.into_iter().map(line).collect()
 }
 
@@ -65,6 +67,7 @@ pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<S
                 .to_owned()
         }),
     ];
+
     lines.into_iter().flatten().collect()
 }
 

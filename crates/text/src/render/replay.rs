@@ -21,6 +21,7 @@ pub(super) fn replay(view: &ReplayView, style: Style) -> Text {
         lines.push(Text::default());
         lines.extend(decision_lines(decision, &names));
     }
+
     let mut after_first = view
         .decisions
         .iter()
@@ -34,6 +35,7 @@ pub(super) fn replay(view: &ReplayView, style: Style) -> Text {
                 .into(),
         );
     }
+
     lines.iter().map(|line| wrap(line, style)).collect()
 }
 
@@ -51,6 +53,7 @@ fn headline(view: &ReplayView) -> Text {
             .iter()
             .map(|setting| format!("{}={}", setting.name, setting.value)),
     ));
+
     let decisions = count_text(all, "decision");
     let silence = view.silence.as_ref().map(silence_text);
     match (differing, silence) {
@@ -122,6 +125,7 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
         .finding
         .map(|kind| format!(", {kind}"))
         .unwrap_or_default();
+
     let result = match (difference, &recorded.plan) {
         (Some(_), _) => "differs".to_owned(),
         (None, Some(plan)) => format!("the same {}", plan_name(plan)),
@@ -131,6 +135,7 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
         "record {record}, {} UTC{finding}: {result}",
         utc_seconds(*wall_ms)
     )];
+
     let Some(ReplayDifference {
         cause,
         again,
@@ -140,6 +145,7 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
         lines.push(text!("  {}", conclusion_text(recorded, names)));
         return lines;
     };
+
     lines.push(text!("  recorded: {}", conclusion_text(recorded, names)));
     lines.push(text!("  replayed: {}", conclusion_text(again, names)));
     if again.finding != recorded.finding {
@@ -150,6 +156,7 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
                 .map_or_else(|| "none".to_owned(), |kind| kind.to_string())
         ));
     }
+
     lines.extend(leaders.iter().map(|other| {
         let [again, recorded] = [other.again, other.recorded].map(leader_text);
         text!(
@@ -165,6 +172,7 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
             actions::command(format!("tanist audit show {record} -o json"))
         )),
     });
+
     lines
 }
 

@@ -30,6 +30,7 @@ pub(super) fn brokers(view: &BrokersView, style: Style) -> Text {
         "size",
         "farthest behind",
     ];
+
     let mut table = table(style, &head);
     for broker in &view.brokers {
         table.add_row([
@@ -48,6 +49,7 @@ pub(super) fn brokers(view: &BrokersView, style: Style) -> Text {
             farthest_behind(broker),
         ]);
     }
+
     text.push(&format!("\n{}", table_text(&table)));
     text
 }
@@ -68,6 +70,7 @@ fn brokers_summary(view: &BrokersView) -> String {
             count_text(total(|broker| broker.replicas), "replica")
         ),
     };
+
     let brokers = if down.is_empty() {
         "all brokers are active".to_owned()
     } else {
@@ -120,6 +123,7 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
         text.push(&wrap(absence(problem), style));
         return text;
     }
+
     text.push(&wrap(&partitions_summary(&view.counts), style));
     let mut table = table(
         style,
@@ -141,6 +145,7 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
             behind(partition),
         ]);
     }
+
     text.push(&format!("\n{}", table_text(&table)));
     let shown = u32::try_from(view.partitions.len()).unwrap_or(u32::MAX);
     match view.counts.matching(view.problem).saturating_sub(shown) {
@@ -150,6 +155,7 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
             style,
         )),
     }
+
     text
 }
 
@@ -185,6 +191,7 @@ fn partitions_summary(counts: &PartitionCounts) -> String {
             ),
         ),
     ];
+
     let problems = problems.into_iter().filter(|(count, _)| *count > 0);
     let problems: Vec<String> = problems
         .map(|(count, text)| format!("{count} {text}"))
@@ -246,6 +253,7 @@ fn behind(partition: &PartitionView) -> String {
         .filter(is_behind)
         .map(replica_text)
         .collect();
+
     if behind.is_empty() {
         "-".to_owned()
     } else {

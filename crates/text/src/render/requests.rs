@@ -157,6 +157,7 @@ fn period(span: Duration) -> String {
         .into_iter()
         .find(|(size, _)| ms.is_multiple_of(*size) && ms > 0)
         .unwrap_or((1, "millisecond"));
+
     let count = ms / size;
     format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
 }

@@ -56,6 +56,7 @@ pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
         }
         RestartStatus::Cancelled => "The restart was cancelled.".into(),
     }];
+
     let restarted = restart.in_phase(|phase| phase == RestartPhase::Restarted);
     let left =
         restart.in_phase(|phase| matches!(phase, RestartPhase::Waiting | RestartPhase::Chosen));
@@ -66,6 +67,7 @@ pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
         .filter(|(_, phase)| phase.is_restarting());
     lines.extend(restarting.map(|(process, phase)| restart_phase(*process, *phase).into()));
     lines.extend((!left.is_empty()).then(|| text!("Not restarted yet: {}", join_and(left))));
+
     match restart.status {
         RestartStatus::Running => lines.push(text!(
             "If the call of {by} has died, go on with: {}",
@@ -79,6 +81,7 @@ pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
         }
         RestartStatus::Done | RestartStatus::Cancelled => {}
     }
+
     lines
 }
 
@@ -100,6 +103,7 @@ pub fn restart_phase(process: KafkaProcess, phase: RestartPhase) -> String {
         }
         (RestartPhase::Restarted, _) => "is back and in sync",
     };
+
     format!("{process} {text}")
 }
 
@@ -130,6 +134,7 @@ pub fn restart_next(next: &RestartNext) -> Option<Text> {
             )
         }
     };
+
     Some(text!("The restart waits{}", wait))
 }
 

@@ -30,8 +30,10 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
                 refuse(&view.relieved)
             ),
         };
+
         return wrap(&text!("yes, {broker} may be restarted now{}", why), style);
     }
+
     let mut text = wrap(&format!("NO, do not restart {broker} now:"), style);
     text.extend(
         view.reasons

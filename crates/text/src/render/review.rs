@@ -30,6 +30,7 @@ pub fn review_lines(review: &Review) -> Vec<String> {
         ReviewVerdict::Veto => "vetoes the plan",
         ReviewVerdict::Escalate => "asks for a person's decision",
     };
+
     let reasons = reply
         .because
         .iter()
@@ -47,10 +48,12 @@ pub fn review_lines(review: &Review) -> Vec<String> {
             quoted(words)
         ),
     });
+
     let mut lines: Vec<String> = broken.collect();
     if lines.is_empty() {
         lines.push(format!("Language model: {verdict}.{reasons}"));
     }
+
     if !reply.comment.trim().is_empty() {
         let tokens = if reply.breaks.is_some() {
             &[][..]
@@ -62,6 +65,7 @@ pub fn review_lines(review: &Review) -> Vec<String> {
             comment(reply, tokens).replace('"', "'")
         ));
     }
+
     lines
 }
 
@@ -85,6 +89,7 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
         };
         lines.push(format!("  {id} ({sign}) {}", statement.text(name)));
     }
+
     if let Some(check) = &review.brief.rule_check {
         lines.extend(
             check
@@ -99,6 +104,7 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
                 .map(|line| format!("  plan {}", quoted(line))),
         );
     }
+
     lines
 }
 
@@ -150,6 +156,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
             style,
         );
     }
+
     let abilities = [
         (result.can_review(), "review failovers"),
         (result.can_check_rules(), "check house rules"),
@@ -161,6 +168,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
             .filter(move |(can, _)| *can == is_able)
             .map(|(_, what)| format!("to {what}"))
     };
+
     let verdict = match (
         join_and(those(true)),
         those(false).collect::<Vec<_>>().join(" or "),
@@ -181,6 +189,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
              good ones"
         )
     };
+
     let slowest = Duration::from_millis(result.slowest_review_ms.into());
     let total = precise_duration_text(Duration::from_millis(result.total_ms));
     let mut rows = vec![
@@ -202,6 +211,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
             ),
         ),
     ];
+
     let advice = [
         (
             result.reviews.not_approved() > 0,
@@ -228,6 +238,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
             ),
         ),
     ];
+
     rows.extend(
         advice
             .into_iter()
@@ -303,6 +314,7 @@ fn comment(reply: &ModelReply, brokers: &[BrokerId]) -> String {
         text.push_str(&named(word).unwrap_or_else(|| word.to_owned()));
         text.push_str(end);
     }
+
     text
 }
 
@@ -341,6 +353,7 @@ mod tests {
             brokers: vec![failed, leader],
             rule_check: None,
         };
+
         Review {
             brief,
             prompt: Digest([0; 32]),
@@ -408,6 +421,7 @@ mod tests {
             good_plans: 6,
             approved: 5,
         };
+
         let result = ExamResult {
             reviews,
             rules,
@@ -420,6 +434,7 @@ mod tests {
             ended_early: Some(NoReview::Unreachable),
             ..result.clone()
         };
+
         let texts = [result, ended].map(|result| {
             exam_text("small", &result, Duration::from_secs(10), Style::plain(120)).plain()
         });

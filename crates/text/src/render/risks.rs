@@ -40,6 +40,7 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
         1 => "1 risk\n".to_owned(),
         several => format!("{several} risks, the worst first\n"),
     };
+
     if view.metadata_age > OLD_METADATA {
         let age = duration_text(view.metadata_age);
         let line = text!(
@@ -48,6 +49,7 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
         );
         text = wrap(&line, style) + &text;
     }
+
     for (number, risk) in (1..).zip(&view.risks) {
         let problem = wrap(&format!("    {}", problem(risk)), style);
         let remedy = wrap(&text!("    {}", remedy_with(risk, view.brokers)), style);
@@ -55,12 +57,14 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
             problem.map_start(|start| format!("{:<4}{}", format!("{number}."), start.trim_start()));
         text += &text!("\n{}{}", numbered, remedy);
     }
+
     if !view.failures.is_empty() {
         text.push(&text!(
             "\nWhat stops if one broker or rack fails now\n{}",
             failures(view, style)
         ));
     }
+
     text + &sections(
         [(
             "This node cannot check",
@@ -262,6 +266,7 @@ fn remedy(risk: &Risk) -> Text {
                     internal,
                 })
             });
+
             text!(
                 "{} grows fastest there, by {}/s. Limit it, or add disk space. To see what a \
                  limit frees: {}",
@@ -367,6 +372,7 @@ fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> Text {
             internal,
         }))
     };
+
     let first = if topics.len() > TOPICS_MAX {
         ", first to the largest topics"
     } else {
@@ -408,6 +414,7 @@ pub(super) fn partitions(topics: &TopicCounts) -> String {
     if let (1, Some(only)) = (topics.len(), topics.keys().next()) {
         return format!("{partitions} of {}", escape(only));
     }
+
     let named = join_commas(
         largest_topics(topics)
             .iter()
@@ -417,6 +424,7 @@ pub(super) fn partitions(topics: &TopicCounts) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
+
     format!("{partitions} of {} topics ({named}{rest})", topics.len())
 }
 
@@ -451,6 +459,7 @@ fn failures(view: &RisksView, style: Style) -> Text {
             names(&affected),
         ]);
     }
+
     let more = match view.more_failures {
         0 => String::new(),
         more => format!("and {more} more with fewer partitions\n"),
@@ -484,6 +493,7 @@ pub(super) fn stopped_text(
             refuse(under_min_isr)
         )
     });
+
     leaderless
         .into_iter()
         .chain(refusing)

@@ -119,12 +119,14 @@ pub(super) fn objections<'a>(
             _ => sentences.push(objection(one, names)),
         }
     }
+
     for (target, partitions) in not_in_sync {
         sentences.push(not_in_sync_text(
             target,
             &names.partitions(&partitions.into_iter().collect()),
         ));
     }
+
     sentences
 }
 
@@ -428,9 +430,11 @@ pub(super) fn score(score: &Score) -> String {
             parts.push("the last resort, because its own failure may last".to_owned())
         }
     }
+
     if score.shares_failed_rack == FailedRack::Yes {
         parts.push("in the rack of the failed broker".to_owned());
     }
+
     // These parts are 0 in most clusters. Leaving them out keeps the line short.
     let unless_zero = |name: &str, part: u32| {
         if part == 0 {
@@ -451,6 +455,7 @@ pub(super) fn score(score: &Score) -> String {
         unless_zero("load as coordinator", score.internal_partitions_permille),
         score.health_permille
     ));
+
     parts.push(format!(
         "replica {} in the original order",
         u32::from(score.position) + 1
@@ -473,6 +478,7 @@ fn vote(node: NodeId, vote: &Vote) -> String {
     if let Some(seen) = vote.gray_failure {
         return format!("{node} {}", gray_vote(seen));
     }
+
     let seen = vote.reachability.map(reachability);
     let says = match vote.ballot {
         Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
@@ -487,6 +493,7 @@ fn vote(node: NodeId, vote: &Vote) -> String {
         }
         Ballot::NoReport => return format!("{node} sent no report"),
     };
+
     format!("{node} {says} for {}", duration_text(vote.unchanged_for))
 }
 
@@ -547,6 +554,7 @@ pub(super) fn finding(finding: &Finding) -> String {
         0 => "it led no partitions".to_owned(),
         led => format!("it led {}", count_text(led, "partition")),
     };
+
     format!(
         "{}{listener} ({}); {led}",
         problem(finding.kind, finding.broker),
@@ -568,12 +576,14 @@ pub(super) fn evidence(finding: &Finding) -> String {
             count_text(partitions, "partition")
         )),
     }
+
     if finding.unreachable_brokers > 1 {
         text.push_str(&format!(
             "; {} are unreachable at once",
             count_text(finding.unreachable_brokers, "broker")
         ));
     }
+
     text
 }
 
@@ -581,6 +591,7 @@ fn catch_up(catch_up: &CatchUpResult) -> String {
     if catch_up.records_since_unreachable == 0 {
         return "it is not known yet whether it follows the metadata log".to_owned();
     }
+
     match catch_up.state {
         MetadataLagState::Unknown => "its position in the metadata log is unknown".to_owned(),
         MetadataLagState::CaughtUp => "it still follows the metadata log".to_owned(),
@@ -747,6 +758,7 @@ pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
                     format!("; not done for {}: {reason}", names.partitions(set))
                 });
             }
+
             text
         }
         StepStatus::NotSent(why) => format!("not sent: {}", not_sent(*why)),

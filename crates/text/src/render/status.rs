@@ -52,6 +52,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
             actions::show_plan(&plan.digest)
         )
     });
+
     let untested = fast_failover::untested_releases(&view.untested_releases, view.fast_failover);
     text.push(&sections(
         [
@@ -83,6 +84,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
         ],
         style,
     ));
+
     text.push("\n");
     if !view.brokers.is_empty() {
         text.push(&format!("{}\n", brokers(view, style)));
@@ -90,6 +92,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
     if !view.nodes.iter().all(is_fine) {
         text.push(&format!("{}\n", nodes(view, style)));
     }
+
     text.push(&wrap(&details(view), style));
     text.push(&sections(
         [
@@ -104,6 +107,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
         ],
         style,
     ));
+
     text
 }
 
@@ -128,6 +132,7 @@ fn summary(view: &StatusView) -> String {
             count_text(all, "broker")
         ),
     };
+
     let count = |number: usize, noun: &str| {
         if number == 0 {
             format!("no {noun}s")
@@ -141,6 +146,7 @@ fn summary(view: &StatusView) -> String {
             .unavailable_probes
             .iter()
             .any(|probe| probe.probe == ProbeKind::Metadata);
+
     let writes_wait = view.incidents.iter().any(|incident| {
         matches!(
             incident.state,
@@ -155,6 +161,7 @@ fn summary(view: &StatusView) -> String {
         .filter(|incident| holds_clients(incident, view))
         .map(|incident| incident.broker)
         .collect();
+
     let clients = match view.works_again_for {
         _ if !view.impacts.is_empty() || writes_wait || !knows_all => String::new(),
         _ if !hung.is_empty() => {
@@ -172,6 +179,7 @@ fn summary(view: &StatusView) -> String {
         }
         None => "clients can use all partitions; ".to_owned(),
     };
+
     format!(
         "{clients}{brokers}, {}, {} ({})",
         count(view.incidents.len(), "open incident"),
@@ -214,6 +222,7 @@ fn at_risk(
         (no_copy_to_spare > 0).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
         (one_replica > 0).then(|| format!("{} only one replica", have(one_replica))),
     ];
+
     let parts = join_and(parts.into_iter().flatten());
     (!parts.is_empty()).then(|| {
         text!(
@@ -279,6 +288,7 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
             ),
         });
     }
+
     lines.extend(view.paused.as_ref().map(|pause| match pause {
         PauseView::ByPerson {
             by,
@@ -302,6 +312,7 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
              and the permissions of its data directory."
         ),
     }));
+
     lines
 }
 
@@ -316,6 +327,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         failback,
         ..
     } = incident;
+
     let answers = view
         .brokers
         .iter()
@@ -384,6 +396,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             failback_time(failback)
         ),
     };
+
     let text = Text::join(
         [text]
             .into_iter()
@@ -563,6 +576,7 @@ fn brokers(view: &StatusView, style: Style) -> String {
             reached_by(broker, &view.nodes, style),
         ]);
     }
+
     table_text(&table)
 }
 
@@ -583,6 +597,7 @@ fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
             view.0.push(node.id);
             view.1 = view.1.max(seen(node).map(|seen| seen.unchanged_for));
         }
+
         let one = |(what, (nodes, lasts)): (String, (Vec<NodeId>, Option<Duration>))| {
             let lasts = lasts
                 .map(|lasts| format!(" for {}", duration_text(lasts)))
@@ -591,6 +606,7 @@ fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
         };
         Cell::new(join_sentences(views.into_iter().map(one)))
     };
+
     match style.colour {
         Colour::Plain => cell,
         Colour::Ansi if broker.is_unreachable() => cell.fg(Color::Red),
@@ -627,6 +643,7 @@ fn nodes(view: &StatusView, style: Style) -> String {
             "kafka controller",
         ],
     );
+
     let unknown = || "unknown".to_owned();
     for node in &view.nodes {
         table.add_row([
@@ -642,6 +659,7 @@ fn nodes(view: &StatusView, style: Style) -> String {
             },
         ]);
     }
+
     table_text(&table)
 }
 
@@ -672,6 +690,7 @@ fn details(view: &StatusView) -> String {
     let leader = view
         .leader
         .map_or_else(String::new, |leader| format!(", led by {leader}"));
+
     format!(
         "cluster {cluster}, active controller {controller}, mode {}{leader}, policy {}, term {}, \
          {} in the audit log",
@@ -693,6 +712,7 @@ fn missing(view: &StatusView) -> Vec<String> {
         MissingData::MinIsr => "min.insync.replicas of some topics".to_owned(),
         MissingData::Controller => "the active controller".to_owned(),
     };
+
     if view.missing.is_empty() {
         Vec::new()
     } else {

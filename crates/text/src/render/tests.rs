@@ -38,6 +38,7 @@ fn why_about_a_leader_shows_votes_and_scores() {
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
+
     asks(
         "orders-1",
         expect![[r#"
@@ -76,6 +77,7 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
+
     asks(
         "why not b2 orders-1",
         expect![[r#"
@@ -93,6 +95,7 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
+
     asks(
         "why not broker 3",
         expect![[r#"
@@ -261,6 +264,7 @@ fn short_answers_have_at_most_ten_lines() {
     let all = ["inc-4", "b3", "orders-7", "03:31", "not b3 orders-7"]
         .map(short)
         .join("\n");
+
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
           impact: 4 partitions had no working leader for 210 ms
@@ -297,6 +301,7 @@ fn short_answers_have_at_most_ten_lines() {
         b3 was not eligible, because it was not in the ISR
         Details: tanist why not b3 partition orders-7 --details
     "#]].assert_eq(&all);
+
     assert!(all.split("\n\n").all(|answer| answer.lines().count() <= 10));
 }
 
@@ -311,6 +316,7 @@ fn why_calculates_with_the_session_timeout_of_the_cluster() {
         )
         .lines
     };
+
     let kafka_alone = |time: &str| format!("  Kafka alone: about {time} (calculated)");
     assert!(told(DEFAULT_SESSION_TIMEOUT).contains(&kafka_alone("8.90 s")));
     let slower = told(DEFAULT_SESSION_TIMEOUT + Duration::from_secs(9));
@@ -329,11 +335,13 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
         report(&records).response,
         IncidentResponse::MovedLeadership { .. }
     ));
+
     // Tanist was paused until Kafka had helped.
     let mut waited = records[1].clone();
     let Body::Decided(decision) = &mut waited.body else {
         panic!("{waited:?}")
     };
+
     decision.plan = None;
     decision.plan_digest = None;
     decision.verdict = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
@@ -343,6 +351,7 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
         matches!(report.response, IncidentResponse::NoAction(_)),
         "{report:?}"
     );
+
     assert!(
         matches!(report.kafka_alone, Some(Outage::Measured(_))),
         "{report:?}"
@@ -358,6 +367,7 @@ fn each_failure_of_an_incident_has_its_own_report() {
     let Body::IncidentOpened(finding) = again.body else {
         panic!("{again:?}")
     };
+
     again.wall_ms += 600_000;
     again.body = Body::FailedAgain(Finding {
         partitions_led: 9,
@@ -369,6 +379,7 @@ fn each_failure_of_an_incident_has_its_own_report() {
     let [last, first] = reports.as_slice() else {
         panic!("{reports:?}")
     };
+
     assert_eq!(
         (last.partitions_led, last.end, &last.response),
         (9, None, &IncidentResponse::Unfinished)
@@ -394,6 +405,7 @@ fn page_of_a_minute_comes_first_with_its_end() {
         Body::Alert { alert } => Some(alert.key.clone()),
         _ => None,
     });
+
     index.0 = index.0 + 1;
     end.body = Body::AlertEnded { key: key.unwrap() };
     records.push((index, end));
@@ -423,6 +435,7 @@ fn why_about_an_unknown_subject_finds_no_record() {
             answer.lines
         );
     }
+
     assert_eq!(why("b9", &history()).found, AnswerFound::No);
     assert_eq!(why("b1", &[]).found, AnswerFound::No);
     assert_eq!(
@@ -438,6 +451,7 @@ fn with_failback() -> Vec<(RecordIndex, Record)> {
     let Body::Decided(decision) = &mut back.body else {
         panic!("{back:?}")
     };
+
     decision.finding = None;
     let plan = decision.plan.as_mut().unwrap();
     plan.origin = Origin::Failback {
@@ -450,6 +464,7 @@ fn with_failback() -> Vec<(RecordIndex, Record)> {
         kafka_choice: None,
         candidates: Vec::new(),
     }];
+
     back.wall_ms = records.last().unwrap().1.wall_ms;
     records.push((RecordIndex(15), back));
     records
@@ -484,6 +499,7 @@ fn why_claims_nothing_about_records_that_were_not_read() {
         .lines
         .join("\n")
     };
+
     assert!(
         told(ReadFrom::START)
             .contains("no incident was open, because no majority of the nodes saw a failure")

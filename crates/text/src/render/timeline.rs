@@ -31,6 +31,7 @@ pub(super) fn incident_timeline(
     if own.is_empty() {
         return Vec::new();
     }
+
     let names = TopicNames::from_records(own.iter().map(|(_, record)| record));
     let mut lines = vec![text!("{incident}: {}", result(&own, &names))];
     let mut decision: Option<&Decision> = None;
@@ -63,6 +64,7 @@ pub(super) fn incident_timeline(
             _ => {}
         }
     }
+
     if !choices.is_empty() {
         lines.push("  New leaders (lower scores are better)".into());
         let shown = choices
@@ -71,12 +73,14 @@ pub(super) fn incident_timeline(
             .flat_map(|choice| choice_lines(choice, &names));
         lines.extend(shown.map(|line| text!("  {line}")));
     }
+
     if choices.len() > TIMELINE_CHOICES_MAX {
         let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
         lines.push(text!(
             "    and {more} of partitions: see `tanist audit show NUMBER` for the decision"
         ));
     }
+
     lines
 }
 
@@ -86,6 +90,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
     let problem = bodies()
         .find_map(finding_of)
         .map(|finding| sentences::problem(finding.kind, finding.broker));
+
     // The first plan that worked is the failover. Later plans complete it or return the leadership.
     let outcomes = own.iter().filter_map(|(_, record)| {
         if let Body::Outcome(one) = &record.body {
@@ -98,6 +103,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
         .clone()
         .find(|outcome| outcome.status == OutcomeStatus::Done)
         .or_else(|| outcomes.clone().next_back());
+
     let decision = || {
         bodies().find_map(|body| {
             if let Body::Decided(one) = body {
@@ -107,6 +113,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
             }
         })
     };
+
     let end = bodies().find_map(|body| match body {
         Body::IncidentClosed { resolution } => Some(sentences::resolution(*resolution)),
         _ => None,
@@ -122,6 +129,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
             .or_else(decision),
         Some(end.unwrap_or("the incident is still open").to_owned()),
     ];
+
     join_sentences(parts.into_iter().flatten())
 }
 
@@ -178,6 +186,7 @@ fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
             )
         });
     }
+
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
     let line = |entry: &tanist_model::record::TimelineEntry| {
         let after = format!(
@@ -204,6 +213,7 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
     let isolates = decision
         .and_then(|decision| decision.plan.as_ref()?.isolated_broker())
         .is_some();
+
     match stage {
         FailoverStage::Suspected if is_gray => "the first signs of the failure appear".to_owned(),
         FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),

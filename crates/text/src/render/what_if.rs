@@ -54,6 +54,7 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
     if view.decisions.is_empty() {
         return text;
     }
+
     text += &rows_text(&COMPARISON_HEAD, comparison_rows(view), style);
     text += &rows_text(&STOPPED_HEAD, stopped_rows(view.expected()), style);
     text += "\nWhat Tanist decides\n";
@@ -68,6 +69,7 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
         broker_rows(view),
         style,
     );
+
     if view
         .brokers
         .iter()
@@ -75,6 +77,7 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
     {
         text += "The traffic is not known yet: Tanist measures it during its first minute.\n";
     }
+
     let names = TopicNames::from_map(&view.topics);
     for (broker, plan) in view
         .decisions
@@ -88,6 +91,7 @@ pub(super) fn what_if(view: &WhatIfView, style: Style) -> Text {
                 .map(|line| wrap(line, style)),
         );
     }
+
     text + "\n" + &wrap(&basis_text(&view.basis), style)
 }
 
@@ -101,6 +105,7 @@ pub(super) fn single_failures(view: &SingleFailuresView, style: Style) -> Text {
     let mut rows = table(style, &FAILURES_HEAD);
     rows.add_rows(view.failures.iter().map(failure_row));
     text += &format!("\n{}\n", table_text(&rows));
+
     if let Some(worst) = view.failures.first() {
         let question = WhatIf {
             failed: [worst.failed.clone()].into(),
@@ -112,6 +117,7 @@ pub(super) fn single_failures(view: &SingleFailuresView, style: Style) -> Text {
             style,
         );
     }
+
     text + &wrap(&basis_text(&view.basis), style)
 }
 
@@ -177,6 +183,7 @@ pub fn headline(view: &WhatIfView) -> String {
             targets_text(&expected.failed)
         );
     }
+
     let nothing = match (view.basis.unknown.is_empty(), view.basis.stopped.is_empty()) {
         (false, _) => "it is not known whether topics stop",
         (true, false) => "nothing else stops",
@@ -211,6 +218,7 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
                 .into(),
         ),
     }
+
     lines.extend(view.isolates_after.map(|after| {
         text!(
             "After {}, Tanist runs isolate.command to free connected clients. That cannot be \
@@ -226,6 +234,7 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
             count_text(view.unread_replicas, "new replica")
         ));
     }
+
     let FailureForecast {
         relieved,
         at_min_isr,
@@ -242,18 +251,21 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
             partitions(relieved)
         ));
     }
+
     if !at_min_isr.is_empty() {
         lines.push(text!(
             "One more failure would then stop writes to {}.",
             partitions(at_min_isr)
         ));
     }
+
     if view.with_tanist.stops_writes() && view.fault.stops_process() {
         lines.push(text!(
             "To see why these topics stop, and how to prevent it: {}",
             actions::risks()
         ));
     }
+
     lines
 }
 
@@ -305,6 +317,7 @@ fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
         Some(_) => format!("Kafka shrinks the ISRs after {alone}"),
         None => "Kafka does not notice this failure".to_owned(),
     };
+
     Some(match view.reaction()? {
         ActionSummary::Acts => {
             text!(
@@ -340,6 +353,7 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
                 .to_text()
         }
     });
+
     let accept = if total(&basis.stopped) == 1 {
         "accepts"
     } else {
@@ -352,6 +366,7 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
             actions::status()
         )
     });
+
     unknown.chain(stopped).collect()
 }
 
@@ -377,6 +392,7 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
             .unwrap_or_default()
             .to_string()
     };
+
     let mut rows = Vec::new();
     if let Some(outage) = view.outage {
         rows.push(row(
@@ -392,11 +408,13 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
                 [outage.without_tanist, outage.others].map(outage_text),
             ));
         }
+
         if outage.connected != outage.acks_all && view.leaders_lost() > 0 {
             let times = [outage.connected_without_tanist(), outage.connected];
             rows.push(row("Connected producers wait", times.map(outage_text)));
         }
     }
+
     rows.push(row(
         "Partitions without a leader",
         count(|forecast| &forecast.offline),
@@ -412,6 +430,7 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
             most(|broker| broker.with_tanist),
         ],
     ));
+
     rows
 }
 
@@ -461,6 +480,7 @@ pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
                 .map(|left| text!("{brokers}: {}.", fast_failover::left_in_isr(left))),
         );
     }
+
     let more: usize = groups.skip(DECISIONS_MAX).map(<[_]>::len).sum();
     lines.extend((more > 0).then(|| {
         text!(
@@ -474,6 +494,7 @@ pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
             .flat_map(|review| review_lines(review))
             .map(Text::from),
     );
+
     lines
 }
 
@@ -517,6 +538,7 @@ pub fn leader_rows(view: &WhatIfView) -> Vec<[String; 5]> {
             scores,
         ]
     };
+
     view.leaders.iter().map(row).collect()
 }
 
@@ -533,6 +555,7 @@ fn broker_rows(view: &WhatIfView) -> Vec<[String; 5]> {
             broker.broker,
         )
     });
+
     let row = |broker: &BrokerForecast| {
         let rack = broker
             .rack
@@ -542,6 +565,7 @@ fn broker_rows(view: &WhatIfView) -> Vec<[String; 5]> {
             [broker.now, broker.kafka_alone, broker.with_tanist].map(load_text);
         [broker.broker.to_string(), rack, now, alone, with_tanist]
     };
+
     brokers.into_iter().map(row).collect()
 }
 
@@ -592,6 +616,7 @@ pub fn failure_row(failure: &SingleFailure) -> [String; 7] {
         Some(ActionSummary::DoesNotNotice) => "does not notice",
         Some(ActionSummary::DoesNotAct(_)) | None => "has no plan",
     };
+
     [
         escape(&failure.failed.name()),
         failure.offline.to_string(),

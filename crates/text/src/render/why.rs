@@ -126,11 +126,13 @@ pub fn why(
         (_, Some(at)) => at_time::explain(at, records, read, &mut reply),
         (_, None) => explain_subject(question, records, &mut reply),
     }
+
     if let (true, Some(first)) = (reply.cites.is_empty(), read.first_if_partial()) {
         reply.add_detail(format!(
             "Tanist searched records before {first} only through their indexes"
         ));
     }
+
     let found = if reply.cites.is_empty() {
         AnswerFound::No
     } else {
@@ -140,6 +142,7 @@ pub fn why(
         reply.lines.truncate(SHORT_LINES_MAX);
         reply.has_details = true;
     }
+
     let ExplanationDraft {
         lines,
         cites,
@@ -188,6 +191,7 @@ fn explain_incident(
     if lines.is_empty() {
         return reply.add_line(format!("no record belongs to {incident}"));
     }
+
     reply.has_details |= reply.detail == Detail::Short;
     lines.into_iter().for_each(|line| reply.add_line(line));
     let own = records
@@ -210,6 +214,7 @@ fn explain_broker(
     if incidents.is_empty() {
         return reply.add_line(format!("no record is about {broker}"));
     }
+
     let mut newest_first = incidents.iter().rev().take(SHOWN_INCIDENTS_MAX);
     newest_first
         .by_ref()
@@ -228,6 +233,7 @@ fn explain_broker(
             }
         }
     }
+
     if let Some(older) = incidents
         .len()
         .checked_sub(SHOWN_INCIDENTS_MAX)

@@ -83,6 +83,7 @@ fn broker_and_controller_in_one_process_die_together() {
             Some(ClientEvent::Refused),
             "{fault}"
         );
+
         assert_eq!(
             quorum(&mut lab).voters.get(&ControllerId(1)),
             None,
@@ -107,6 +108,7 @@ fn broker_and_controller_in_one_process_stop_together() {
             None,
             "the kernel accepts the connection, but the process does not answer"
         );
+
         lab.heal(fault);
         lab.run(secs(1.0));
         assert!(is_back(&mut lab), "{fault}");
@@ -144,6 +146,7 @@ fn frozen_disk_keeps_controller_out_of_quorum() {
         ClusterRequest::ApiVersions,
         Duration::from_millis(100),
     );
+
     assert!(ping.is_some(), "ApiVersions does not need the disk");
     assert_eq!(describe_quorum(&mut lab, 1), None, "its Raft thread hangs");
     assert_eq!(
@@ -171,6 +174,7 @@ fn broker_with_frozen_disk_misses_election_and_is_fenced() {
         BrokerState::Active,
         "the new active controller has restarted the session"
     );
+
     lab.run(secs(7.0));
     assert_eq!(state(&lab), BrokerState::Fenced);
     lab.heal("disk-freeze b1");
@@ -198,6 +202,7 @@ fn stalled_disk_stops_the_controller_before_client_writes() {
             .accepts_writes(partition, Acks::All, Listener::Clients),
         "the page cache hides it"
     );
+
     lab.run(secs(3.0));
     assert!(
         !lab.kafka
@@ -227,6 +232,7 @@ fn controller_cut_isolates_a_standby_but_not_the_active_one() {
         None,
         "only one of three controllers has read the log"
     );
+
     lab.heal("controller-cut b2");
     lab.run(secs(1.0));
     assert_eq!(active(&lab), Some(ControllerId(1)));
@@ -245,6 +251,7 @@ fn combined_node_is_voter_and_not_observer() {
         "{:?}",
         quorum.observers
     );
+
     assert!(
         quorum.voters.keys().eq(&[2, 3].map(ControllerId)),
         "{:?}",
@@ -264,6 +271,7 @@ fn each_role_has_its_own_listener() {
         lab.run(secs(0.1));
         lab.events[&call].1.clone()
     };
+
     lab.inject("client-cut b1");
     assert_eq!(ping(&mut lab), ClientEvent::Refused);
     assert!(matches!(

@@ -40,6 +40,7 @@ fn kill_closes_connections_but_stop_does_not() {
         ClientEvent::Opened,
         "the kernel accepts"
     );
+
     assert!(!lab.events.contains_key(&asked));
     let killed = lab.now;
     lab.inject("kill b1");
@@ -70,8 +71,10 @@ fn request_takes_effect_even_if_answer_is_lost() {
             Endpoint::Broker(BrokerId(3)),
             request,
         );
+
         lab.wait(call, lab.now.plus(secs(5.0)))
     };
+
     assert!(
         reorder(&mut lab, [1, 3, 2]).is_some(),
         "opens the connection"
@@ -82,6 +85,7 @@ fn request_takes_effect_even_if_answer_is_lost() {
         lab.kafka.truth().partition(partition).unwrap().replicas[0],
         BrokerId(2)
     );
+
     lab.heal("client-freeze b3");
     lab.inject("client-freeze b3 inbound");
     assert_eq!(reorder(&mut lab, [3, 2, 1]), None, "the request is lost");
@@ -107,6 +111,7 @@ fn cut_listener_blocks_only_the_node_that_uses_it() {
         accepts_writes(&lab, Listener::Tanist(NodeId(2)))
             && accepts_writes(&lab, Listener::Clients)
     );
+
     let ping = |lab: &mut Lab, node| {
         let call = lab.send(
             Client::Node(NodeId(node)),
@@ -116,6 +121,7 @@ fn cut_listener_blocks_only_the_node_that_uses_it() {
         lab.run(secs(0.2));
         lab.events[&call].1.clone()
     };
+
     assert_eq!(ping(&mut lab, 1), ClientEvent::Refused);
     assert!(matches!(ping(&mut lab, 2), ClientEvent::Answered { .. }));
 }
@@ -133,6 +139,7 @@ fn clients_see_denials_throttles_and_connection_limits() {
         matches!(answer, Some(Answer::Error(code)) if code.code() == 31),
         "{answer:?}"
     );
+
     lab.heal("client-deny b1");
     lab.inject("client-throttle b1 400ms");
     let call = lab.send(
@@ -165,9 +172,11 @@ fn new_active_controller_restarts_the_sessions_of_brokers() {
         lab.kafka.truth().registrations()[&BrokerId(1)].state,
         BrokerState::Active
     );
+
     while lab.kafka.truth().registrations()[&BrokerId(1)].state == BrokerState::Active {
         lab.run(secs(0.1));
     }
+
     let after = lab.now.since(since).as_secs_f64();
     assert!((11.0..14.0).contains(&after), "{after}");
     let call = lab.send(
@@ -184,10 +193,12 @@ fn new_active_controller_restarts_the_sessions_of_brokers() {
         Endpoint::Controller(ControllerId(101)),
         ClusterRequest::DescribeQuorum,
     );
+
     lab.run(secs(0.1));
     let ClientEvent::Answered { answer, .. } = lab.events[&call].1.clone() else {
         panic!("no answer")
     };
+
     assert_eq!(
         *answer,
         Answer::Error(ResponseError::NotLeaderOrFollower),
@@ -211,6 +222,7 @@ fn requests_wait_while_controllers_lack_majority() {
             partitions: partitions.clone(),
         },
     );
+
     lab.run(secs(5.0));
     assert!(!lab.events.contains_key(&call));
     assert_eq!(lab.kafka.truth().metadata_log_end(), end);
@@ -220,6 +232,7 @@ fn requests_wait_while_controllers_lack_majority() {
             .accepts_writes(partitions[0], Acks::All, Listener::Clients),
         "the data path needs no controller"
     );
+
     lab.heal("kill k101");
     lab.run(secs(8.0));
     assert!(
@@ -246,6 +259,7 @@ fn stopped_broker_executes_request_when_it_continues() {
             timeout: secs(1.0),
         },
     );
+
     lab.run(secs(3.0));
     lab.kafka.close(lab.now, connection_id);
     assert_eq!(lab.kafka.truth().records(partition), []);
@@ -269,6 +283,7 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
         let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
             panic!("no log ends")
         };
+
         ends.iter()
             .find(|(id_of_end, _)| *id_of_end == partition)
             .unwrap()
@@ -277,6 +292,7 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
             .offset
             .0
     };
+
     let before = end(&mut lab, 3);
     lab.run(secs(10.0));
     let after = end(&mut lab, 3);
@@ -293,6 +309,7 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
         at_death,
         "without a leader, nothing is written"
     );
+
     lab.perform("fence");
     lab.run(secs(1.0));
     assert!(at_death + 500 < end(&mut lab, 3));

@@ -23,6 +23,7 @@ fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {
                 disk-freeze b1 | evict      | gone
                 disk-freeze b1 | fence      | 1 0-1.2
                 client-cut b1  | fence      | 0 0-0.1";
+
     let mut wrong = Vec::new();
     for row in rows.lines() {
         for seed in 1..7 {
@@ -37,11 +38,13 @@ fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {
                 (None, Return::Gone) => expected == "gone",
                 (Some(_), Return::Never | Return::Gone) | (None, Return::InSync(_)) => false,
             };
+
             if !fits {
                 wrong.push(format!("{} seed {seed}: {result:?}", row.trim()));
             }
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -74,6 +77,7 @@ fn leadership_returns_only_with_auto_rebalance() {
             0,
             "the broker was dead during the check"
         );
+
         lab.heal("kill b1");
         lab.run(secs(25.0));
         assert_eq!(
@@ -109,6 +113,7 @@ fn return_after(version: Version, seed: u64, row: &str) -> Return {
     lab.run_until(since.plus(secs(5.0)));
     lab.heal(fault);
     let back = lab.now;
+
     let truths = |lab: &Lab| {
         lab.partitions()
             .iter()
@@ -128,8 +133,10 @@ fn return_after(version: Version, seed: u64, row: &str) -> Return {
             );
             return Return::InSync(lab.now.since(back).as_secs_f64());
         }
+
         lab.run(secs(0.02));
     }
+
     if truths(&lab)
         .iter()
         .any(|partition| partition.replicas.contains(&BrokerId(1)))
@@ -213,6 +220,7 @@ fn answered_reorder_shows_which_broker_lags() {
                 lab.run(secs(0.02));
                 lag = metadata_lag(&mut lab);
             }
+
             assert!((least..=most).contains(&lag[&1]), "{fault}: {lag:?}");
         }
     }
@@ -229,6 +237,7 @@ fn frozen_disk_blocks_only_requests_that_use_it() {
         lab.request(endpoint, ClusterRequest::ApiVersions, soon)
             .is_some()
     );
+
     assert!(
         lab.request(endpoint, ClusterRequest::ListOffsets(vec![]), soon)
             .is_some()
@@ -243,6 +252,7 @@ fn frozen_disk_blocks_only_requests_that_use_it() {
     else {
         panic!("no metadata")
     };
+
     let Some(Answer::Reply(Reply::Metadata(fresh))) = lab.request(
         Endpoint::Broker(BrokerId(2)),
         Request::Metadata(BTreeSet::new()),
@@ -250,6 +260,7 @@ fn frozen_disk_blocks_only_requests_that_use_it() {
     ) else {
         panic!("no metadata")
     };
+
     assert_eq!(
         stale.partitions[&partition].leader,
         Some(BrokerId(1)),
@@ -272,6 +283,7 @@ fn stalled_device_accepts_writes_for_some_seconds() {
             .truth()
             .accepts_writes(partition, Acks::All, Listener::Clients)
     );
+
     lab.run(secs(2.0));
     assert!(
         !lab.kafka
@@ -285,6 +297,7 @@ fn stalled_device_accepts_writes_for_some_seconds() {
             .accepts_writes(partition, Acks::Leader, Listener::Clients),
         "Kafka does not react"
     );
+
     assert_eq!(
         lab.kafka.truth().registrations()[&BrokerId(1)].state,
         BrokerState::Active

@@ -185,6 +185,7 @@ fn admin_request_times_match_recordings() {
     let least = recorded[0];
     let most = recorded[recorded.len() - 1];
     let model = admin_request_time(FEW);
+
     // The slowest of a few runs is random, so allow 10 % more.
     assert!(
         model.0 >= least && model.1 <= most * 11 / 10,
@@ -211,6 +212,7 @@ fn return_after_controller_cut_matches_recordings() {
         + timing::METADATA_DELAY.1
         + timing::FETCH_RETRY.1
         + timing::ISR_CHANGE_REQUEST.1;
+
     let returned = took(InitialState::ControllerCut, ReadingStage::Returned);
     assert!(returned.len() >= 50, "{returned:?}");
     for (kafka, action, duration) in &returned {
@@ -220,6 +222,7 @@ fn return_after_controller_cut_matches_recordings() {
             "{kafka} controller-cut/{action}: {range:?}"
         );
     }
+
     // The recordings contain both extremes.
     assert!(
         returned
@@ -247,6 +250,7 @@ fn controlled_shutdown_time_matches_recordings() {
             "{kafka} terminated/{action}: {range:?}"
         );
     }
+
     assert!(
         granted
             .iter()
@@ -270,6 +274,7 @@ fn session_expiry_matches_recordings() {
             .iter()
             .filter(|run| arms.contains(&run.arm.as_str()) && run.is_left_to_kafka());
         let mut count = 0;
+
         for run in kafka_only {
             let served = Duration::from_millis(run.one_worst_ms.unwrap());
             assert!(
@@ -279,6 +284,7 @@ fn session_expiry_matches_recordings() {
             );
             count += 1;
         }
+
         assert!(count >= 20, "{arms:?}: {count} runs");
     }
 }
@@ -297,6 +303,7 @@ fn isr_shrink_time_matches_recordings() {
             .all(|(_, _, duration)| range.contains(duration)),
         "{range:?}: {shrunk:?}"
     );
+
     // The lag limit alone does not explain all recorded times.
     assert!(
         shrunk
@@ -318,6 +325,7 @@ fn restart_time_matches_recordings() {
     ]);
     let started = took(InitialState::Unregistered, ReadingStage::Restarted);
     assert!(started.len() >= 60, "{started:?}");
+
     for (kafka, action, duration) in started {
         assert_eq!(
             duration,
@@ -357,6 +365,7 @@ fn catch_up_rate_matches_recordings() {
             && replica_3(line, ReadingStage::Later, "behind")
             && replica_3(line, ReadingStage::Returned, "level")
     };
+
     let longest = requests_of(FEW).into_iter().max().unwrap();
     for (kafka, recording) in recordings() {
         let lines: Vec<&CellRecord> = recording.cells.values().filter(copies).collect();
@@ -371,6 +380,7 @@ fn catch_up_rate_matches_recordings() {
                 line.action
             );
         }
+
         let chunks = u64::try_from(lines.len()).unwrap() * u64::from(LARGE_RECORDS);
         let records =
             chunks * u64::try_from(LARGE_RECORD_BYTES).unwrap() / timing::BYTES_PER_RECORD;

@@ -238,6 +238,7 @@ fn events_with_consumers(
             10 => lab.heal(fault),
             _ => {}
         }
+
         for broker in [1, 2, 3].map(|id| Endpoint::Broker(BrokerId(id))) {
             for (consumer, partition) in (0..consumers).zip(partitions.iter().copied()) {
                 let connection_id = ConnectionId::new(Client::Consumer(consumer), broker);
@@ -245,6 +246,7 @@ fn events_with_consumers(
                     // Close the connection even if a request on it has no answer yet.
                     lab.kafka.close(lab.now, connection_id);
                 }
+
                 let fetch_request = FetchRequest {
                     partition,
                     offset: Offset(0),
@@ -255,8 +257,10 @@ fn events_with_consumers(
                 } else {
                     ClusterRequest::FindLeader(partition)
                 };
+
                 lab.kafka.send_request(lab.now, connection_id, request);
             }
+
             for request in [
                 ClusterRequest::ListOffsets(Vec::new()),
                 Request::Metadata(BTreeSet::new()).into(),
@@ -264,8 +268,10 @@ fn events_with_consumers(
                 calls.push(lab.send(Client::Node(NodeId(1)), broker, request));
             }
         }
+
         lab.run(secs(0.25));
     }
+
     calls
         .iter()
         .map(|call| lab.events.get(call).cloned())

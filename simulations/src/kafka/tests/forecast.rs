@@ -36,20 +36,24 @@ fn forecast_matches_what_happens_after_the_failure() {
             alive.remove(&taken);
             taken
         };
+
         // Some clusters already have a dead broker, or a leader whose followers cannot fetch.
         if alive.len() > 2 && rng.true_with_permille(400) {
             let dead = take(&mut rng, &mut alive);
             lab.inject(&format!("kill {dead}"));
         }
+
         let mut victims = BTreeSet::new();
         if rng.true_with_permille(400) {
             let frozen = take(&mut rng, &mut alive);
             lab.inject(&format!("replication-freeze {frozen}"));
             victims.insert(frozen);
         }
+
         while victims.is_empty() || (!alive.is_empty() && rng.true_with_permille(300)) {
             victims.insert(take(&mut rng, &mut alive));
         }
+
         lab.run(secs(SETTLE_S));
 
         let before = lab.kafka.topology();
@@ -70,6 +74,7 @@ fn forecast_matches_what_happens_after_the_failure() {
                     .outlook(&before, (id, partition, topic))
                     .now
             };
+
             let actual = actual_availability(&lab, *id);
             // A leader from the ELR begins without followers. They return to the ISR within
             // seconds.
@@ -80,6 +85,7 @@ fn forecast_matches_what_happens_after_the_failure() {
             } else {
                 expected == actual
             };
+
             assert!(
                 matches,
                 "seed {seed}, {id}: {partition:?} without {victims:?}: {expected:?}, but {actual:?}"
@@ -87,6 +93,7 @@ fn forecast_matches_what_happens_after_the_failure() {
             seen.insert((expected, is_from_elr));
         }
     }
+
     let elected_from_elr = seen.iter().filter(|(_, is_from_elr)| *is_from_elr).count();
     assert!(
         elected_from_elr != 0 && seen.len() - elected_from_elr == 4,
@@ -115,6 +122,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
     if version != Version::V3_9 {
         spec.settings.elr = rng.true_with_permille(700);
     }
+
     // Followers only count as lagging if there is something to copy.
     let write_rate = WriteRate {
         acks_all_per_s: 0,
@@ -133,6 +141,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
         let min_isr = Some(u16::try_from(1 + rng.below(3)).unwrap());
         let id = TopicId([topic; 16]);
         let name = format!("t{topic}");
+
         spec.topics.push(TopicSpec {
             id,
             name,
@@ -142,5 +151,6 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
             written_partitions: None,
         });
     }
+
     spec
 }

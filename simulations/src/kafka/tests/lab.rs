@@ -56,6 +56,7 @@ impl Lab {
             clients: 0,
             records: 0,
         };
+
         // Start each seed at another moment of the periodic tasks.
         lab.run(Duration::from_millis(20_000 + seed * 377 % 2_000));
         lab
@@ -78,6 +79,7 @@ impl Lab {
             self.now = self.now.max(next);
             self.kafka.advance(next);
             self.collect();
+
             while let Some(entry) = self
                 .coming
                 .first_entry()
@@ -89,6 +91,7 @@ impl Lab {
                     .insert(delivery.call, (delivery.at, delivery.event));
             }
         }
+
         self.now = end;
         self.kafka.advance(end);
     }
@@ -250,11 +253,13 @@ impl Lab {
                     let Some(leader) = leaders.get(partition) else {
                         continue;
                     };
+
                     // One partition is enough to find out when a broker accepts connections again.
                     let refused = writes.refusing.contains(leader) && *partition != partitions[0];
                     if refused || writes.accepted.contains_key(&(acks, *partition)) {
                         continue;
                     }
+
                     self.clients += 1;
                     self.records += 1;
                     let request = ClusterRequest::Produce {
@@ -264,6 +269,7 @@ impl Lab {
                         preceding_records: 0,
                         timeout: Duration::from_secs(1),
                     };
+
                     let call = self.send(
                         Client::Application(self.clients),
                         Endpoint::Broker(*leader),
@@ -272,6 +278,7 @@ impl Lab {
                     writes.pending.insert(call, (acks, *partition, *leader));
                 }
             }
+
             let wait = if first_try {
                 Duration::from_millis(10)
             } else {
@@ -280,6 +287,7 @@ impl Lab {
             first_try = false;
             self.run(wait);
         }
+
         self.run(Duration::from_millis(10));
         writes.collect(self);
         let last_accepted = |acks: Acks| {
@@ -295,6 +303,7 @@ impl Lab {
                 .filter(|_| times.len() == partitions.len());
             last.map(|at| at.since(since))
         };
+
         [Acks::Leader, Acks::All]
             .map(|acks| (acks, last_accepted(acks)))
             .into()
@@ -313,6 +322,7 @@ impl Lab {
                 views.push(topology);
             }
         }
+
         let leader = |id: &PartitionId| {
             let known = views.iter().filter_map(|view| view.partitions.get(id));
             known
@@ -340,12 +350,14 @@ impl Writes {
             let Some((acks, partition, leader)) = self.pending.remove(&call) else {
                 continue;
             };
+
             let (at, event) = &lab.events[&call];
             if *event == ClientEvent::Refused {
                 self.refusing.insert(leader);
             } else {
                 self.refusing.remove(&leader);
             }
+
             if matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. }))
             {
                 self.accepted.entry((acks, partition)).or_insert(*at);

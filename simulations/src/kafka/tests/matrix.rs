@@ -53,6 +53,7 @@ fn model_matches_the_measured_outages() {
         );
         cells.entry(cell).or_default().push(run);
     }
+
     let wrong: Vec<String> = cells
         .iter()
         .flat_map(|(cell, runs)| differing(cell, runs))
@@ -66,6 +67,7 @@ fn differing(cell: &Cell, runs: &[Run]) -> Vec<String> {
     if arm == "tuned" {
         spec.settings = Settings::tuned(Version::V4_3);
     }
+
     let watch = runs.iter().map(|run| run.watched_ms).max().unwrap();
     let watch = Duration::from_millis(watch.saturating_sub(*delay_ms));
     let delay = Duration::from_millis(*delay_ms);
@@ -81,6 +83,7 @@ fn differing(cell: &Cell, runs: &[Run]) -> Vec<String> {
         let recorded_all: Vec<Option<u64>> = runs.iter().map(|run| run.all_worst_ms).collect();
         let recorded_one: Vec<Option<u64>> = runs.iter().map(|run| run.one_worst_ms).collect();
         let tolerance = tolerance(cell);
+
         for (acks, model, recorded, tolerance) in [
             ("all", all, recorded_all, tolerance.0),
             ("1", one, recorded_one, tolerance.1),
@@ -99,6 +102,7 @@ fn differing(cell: &Cell, runs: &[Run]) -> Vec<String> {
             }
         }
     }
+
     wrong
 }
 
@@ -124,9 +128,11 @@ fn tolerance(cell: &Cell) -> (Duration, Duration) {
     // When the session ends depends on the time since the last heartbeat: 7 to 10.2 s after a
     // crash.
     let heartbeat = if tuned { secs(0.5) } else { secs(3.2) };
+
     // A follower that hears of a new leader before that leader does waits
     // `replica.fetch.backoff.ms` (1 s). The recording client tries every 0.1 s.
     let backoff = secs(1.2);
+
     // Leaders look for lagging followers every half of `replica.lag.time.max.ms`.
     let lag = if tuned { secs(2.5) } else { secs(15.0) };
     let ends_by_itself =
@@ -138,11 +144,13 @@ fn tolerance(cell: &Cell) -> (Duration, Duration) {
     } else {
         backoff
     };
+
     let one = if action == "none" {
         heartbeat + secs(0.5)
     } else {
         secs(0.5)
     };
+
     // With many partitions, most of the time is the brokers' work for each record. It differs by
     // half between machines.
     let work = if *partitions <= 6 {
@@ -172,6 +180,7 @@ fn is_alike(
     let Some(model) = model else {
         return recorded.contains(&None);
     };
+
     let figures: Vec<Duration> = recorded
         .iter()
         .flatten()
@@ -180,6 +189,7 @@ fn is_alike(
     let (Some(least), Some(most)) = (figures.iter().min(), figures.iter().max()) else {
         return false;
     };
+
     ((*least * AS_SLOW / slowness).saturating_sub(sooner)..=*most * AS_SLOW / slowness + later)
         .contains(&model)
 }

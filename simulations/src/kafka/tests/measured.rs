@@ -72,6 +72,7 @@ fn outages_on_kafka_3_9_and_4_1_match_measurements() {
                 disk-freeze b1              | fence 3        | 3.35 3.0-3.6  | 3.35 3.0-3.6
                 kill b1                     | none 0         | 8.5 7.0-10.3  | 8.5 7.0-10.3";
     check(Version::V4_1, rows);
+
     // Brokers of 3.9 apply a change up to 0.5 s later (before KIP-1166).
     let rows = "kill b1                     | unregister 1   | 1.3 1.0-2.1   | 1.3 1.0-2.1
                 stop b1                     | fence 1        | 1.3 1.0-2.1   | 1.3 1.0-2.1
@@ -82,6 +83,7 @@ fn outages_on_kafka_3_9_and_4_1_match_measurements() {
         Version::V4_1,
         "replication-freeze b1 | fence 50 | 50.3 50-50.9 | 0 0-0.1",
     );
+
     // Without ELR, no replica can lead after the only ISR member is fenced. That broker unfences
     // itself and leads again.
     check(
@@ -138,6 +140,7 @@ fn check_with(spec: &ClusterSpec, rows: &str) {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{:?}\n{}", spec.version, wrong.join("\n"));
 }
 

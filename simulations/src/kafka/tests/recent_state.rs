@@ -33,6 +33,7 @@ fn removed_isr_member_was_in_sync_until_removal() {
         assert!(was_in_sync(&lab, lab.now));
         let (before, _) = fenced(&mut lab);
         assert!(was_in_sync(&lab, before), "{version:?}");
+
         // Brokers of 3.9 may need half a second to apply the change.
         lab.run(secs(2.0));
         assert!(!was_in_sync(&lab, lab.now), "{version:?}");
@@ -42,6 +43,7 @@ fn removed_isr_member_was_in_sync_until_removal() {
             was_in_sync(&lab, before),
             "{version:?}: the history does not go back that far"
         );
+
         assert!(!was_in_sync(&lab, lab.now), "{version:?}");
     }
 }
@@ -61,6 +63,7 @@ fn outdated_broker_still_reports_old_isr() {
         was_in_sync(&lab, after),
         "broker 3 may have reported the old ISR until it was healed"
     );
+
     assert!(!was_in_sync(&lab, lab.now));
 }
 
@@ -86,6 +89,7 @@ fn fault_resets_how_long_a_broker_has_read_metadata() {
             "{fault}"
         );
     }
+
     lab.inject("client-cut b1");
     lab.run(secs(1.0));
     assert!(
@@ -109,6 +113,7 @@ fn requests_on_a_frozen_connection_wait_in_a_queue() {
             Request::Metadata(BTreeSet::new()),
         );
     }
+
     lab.run(Duration::from_millis(100));
     assert_eq!(queued(&lab), Some(3));
     assert_eq!(
@@ -118,6 +123,7 @@ fn requests_on_a_frozen_connection_wait_in_a_queue() {
             .get(&Client::Node(NodeId(2))),
         None
     );
+
     lab.heal("client-freeze b1");
     lab.run(secs(1.0));
     assert_eq!(queued(&lab), Some(0));

@@ -119,6 +119,7 @@ fn removal_of_a_replica_follows_the_rules_of_each_version() {
             show                  b2 leads in e1 of 2, isr [2], elr [1]
         "#]],
     );
+
     check(
         Version::V3_9,
         script,
@@ -192,6 +193,7 @@ fn replication_factor_is_protected_from_4_1_on() {
         show                  b1 leads in e0 of 2,1,3, isr [1,2,3]
     "#]],
     );
+
     check(
         Version::V3_9,
         "reorder-kept 2,3; run 1s; show",
@@ -242,6 +244,7 @@ fn fenced_broker_can_still_be_assigned() {
         cluster b2            b1 fenced, b2 active, b3 active
     "#]],
     );
+
     check(
         Version::V3_9,
         "kill b1; fence b1; run 1s; cluster b2",

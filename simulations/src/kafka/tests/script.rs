@@ -110,6 +110,7 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
             } else {
                 ReplicationFactorChange::Forbidden
             };
+
             Request::Reassign {
                 // Several lists are sent in one request.
                 reassignments: rest
@@ -170,6 +171,7 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
             return String::new();
         }
     };
+
     describe_answer(lab.admin(request))
 }
 
@@ -223,6 +225,7 @@ fn show(lab: &Lab, partition: tanist_model::ids::PartitionId) -> String {
     let Some(one) = lab.kafka.truth().partition(partition) else {
         return "no such partition".to_owned();
     };
+
     let leader = one
         .leader
         .map_or("no leader".to_owned(), |leader| format!("{leader} leads"));
@@ -232,6 +235,7 @@ fn show(lab: &Lab, partition: tanist_model::ids::PartitionId) -> String {
         ("adding", &one.adding),
         ("removing", &one.removing),
     ];
+
     let fields = lists
         .iter()
         .filter(|(name, list)| *name == "isr" || !list.is_empty());

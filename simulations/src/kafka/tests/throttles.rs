@@ -38,6 +38,7 @@ fn filled(version: Version) -> (Lab, PartitionId) {
             preceding_records,
             timeout,
         };
+
         let answer = lab.request(Endpoint::Broker(ONE), produce, secs(1.0));
         let expected = Offset(u64::from(CHUNK) * (number + 1) - 1);
         assert!(
@@ -45,6 +46,7 @@ fn filled(version: Version) -> (Lab, PartitionId) {
             "{answer:?}"
         );
     }
+
     (lab, partition)
 }
 
@@ -107,6 +109,7 @@ fn joined(
         {
             return (grew, Some(took));
         }
+
         let answer = lab.request(
             Endpoint::Broker(TWO),
             ClusterRequest::ListOffsets(vec![partition]),
@@ -115,12 +118,14 @@ fn joined(
         let Some(Answer::Offsets { log_ends: ends, .. }) = answer else {
             panic!("{answer:?}")
         };
+
         let end = ends[0].1.map_or(last, |end| end.offset);
         if end != last {
             grew.push(took);
             last = end;
         }
     }
+
     (grew, None)
 }
 
@@ -174,6 +179,7 @@ fn throttle_of_one_byte_per_second_stops_the_copy() {
             follower_bytes_per_s: None,
         },
     );
+
     add_broker_two(&mut lab, partition);
     assert_eq!(joined(&mut lab, partition, 120.0), (vec![], None));
     throttle(&mut lab, partition, all(), ONE, ThrottleRates::default());
@@ -207,6 +213,7 @@ fn only_listed_replicas_are_throttled() {
                 follower_bytes_per_s: None,
             },
         );
+
         add_broker_two(&mut lab, partition);
         assert_eq!(
             joined(&mut lab, partition, 20.0).1.is_none(),
@@ -238,6 +245,7 @@ fn replica_never_catches_up_if_writes_exceed_the_throttle() {
                 follower_bytes_per_s: None,
             },
         );
+
         let reassignments = vec![Reassignment {
             partition,
             replicas: Some(vec![ONE, BrokerId(3), TWO]),
@@ -251,6 +259,7 @@ fn replica_never_catches_up_if_writes_exceed_the_throttle() {
             ends,
             "{writes} records per second"
         );
+
         assert!(
             lab.kafka
                 .truth()
@@ -279,6 +288,7 @@ fn throttle_does_not_delay_reorder_and_election() {
             },
         );
     }
+
     lab.reorder(&[2, 1, 3]);
     lab.prefer();
     lab.run(secs(0.2));
@@ -302,6 +312,7 @@ fn broker_refuses_settings_of_other_brokers() {
             secs(2.0),
         )
     };
+
     assert_eq!(
         set_rates(&mut lab, Endpoint::Broker(ONE), ONE),
         Some(Answer::Reply(Reply::Done))
@@ -314,6 +325,7 @@ fn broker_refuses_settings_of_other_brokers() {
         broker: BrokerId(9),
         rates,
     });
+
     assert_eq!(
         unregistered,
         Some(Answer::Error(ResponseError::BrokerIdNotRegistered))

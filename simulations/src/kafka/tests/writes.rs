@@ -56,6 +56,7 @@ fn failed_writes(lab: &mut Lab) -> String {
             )
         })
         .collect();
+
     lab.run(WRITE_TIMEOUT);
     let succeeded = |call: &CallId| {
         let received = lab.events.get(call);
@@ -68,9 +69,11 @@ fn failed_writes(lab: &mut Lab) -> String {
         .filter(|(number, acks_one, _)| number % 2 == 0 && !succeeded(acks_one))
         .map(|(n, _, _)| format!("b{}", pair(*n).0))
         .collect();
+
     if failed_leaders.is_empty() {
         failed_leaders.push("none".to_owned());
     }
+
     let mut failed_pairs: Vec<String> = calls
         .iter()
         .filter(|(_, acks_one, acks_all)| succeeded(acks_one) && !succeeded(acks_all))
@@ -79,6 +82,7 @@ fn failed_writes(lab: &mut Lab) -> String {
     if failed_pairs.is_empty() {
         failed_pairs.push("none".to_owned());
     }
+
     format!(
         "acks=1 fails: {}; only acks=all fails: {}",
         failed_leaders.join(" "),
@@ -127,6 +131,7 @@ fn check(version: Version, expected: &Expect) {
         lab.run(WRITE_DELAY);
         table.push_str(&format!("{fault:<31} {}\n", failed_writes(&mut lab)));
     }
+
     expected.assert_eq(&table);
 }
 

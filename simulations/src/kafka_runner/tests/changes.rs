@@ -44,12 +44,14 @@ fn replication_factor_is_raised_and_lowered() {
                 step_status(&[partition], &[]),
                 "{version:?}"
             );
+
             assert_eq!(
                 bench.kafka.truth().replicas(partition),
                 Some(to.as_slice()),
                 "{version:?}"
             );
             assert_eq!(bench.sent.len(), 1, "{version:?}");
+
             // A repeated step has nothing to do.
             assert_eq!(
                 bench.change(step()),
@@ -59,6 +61,7 @@ fn replication_factor_is_raised_and_lowered() {
             assert_eq!(bench.sent.len(), 1, "{version:?}");
             bench.sent.clear();
         }
+
         let other = ReplicaChange {
             partition,
             from: four.clone(),
@@ -91,6 +94,7 @@ fn cancelled_reassignment_leaves_the_old_replicas() {
             .unwrap()
             .contains(&FOUR)
     );
+
     assert_eq!(bench.change(cancel()), step_status(&[partition], &[]));
     assert_eq!(bench.sent.len(), 1, "nothing is left to cancel");
 }
@@ -109,6 +113,7 @@ fn partitions_are_added_once() {
             existing,
             replicas: replicas.clone(),
         };
+
         let new = [4, 5].map(|number| PartitionId { topic, number });
         for _ in 0..2 {
             assert_eq!(bench.change(step(4)), step_status(&new, &[]), "{version:?}");
@@ -118,6 +123,7 @@ fn partitions_are_added_once() {
                 "{version:?}"
             );
         }
+
         assert_eq!(
             bench.kafka.truth().leader(new[1]),
             Some(BrokerId(3)),
@@ -149,6 +155,7 @@ fn existing_topic_is_not_created_again() {
         .into_iter()
         .find(|id| id.topic != bench.topic())
         .unwrap();
+
     assert_eq!(bench.kafka.truth().min_isr(created), Some(2));
     for name in ["payments", "orders"] {
         assert_eq!(
@@ -172,6 +179,7 @@ fn settings_of_topics_and_brokers_are_changed_and_reset() {
             from: None,
             to: to.map(str::to_owned),
         };
+
         let step = |min_isr, rate| {
             let rates = [ONE, FOUR].map(|broker| setting(SettingOwner::Broker(broker), RATE, rate));
             let settings = [
@@ -181,6 +189,7 @@ fn settings_of_topics_and_brokers_are_changed_and_reset() {
             .concat();
             ChangeStep::ChangeSettings { settings }
         };
+
         assert_eq!(
             bench.change(step(Some("1"), Some("5000"))),
             step_status(&[], &[]),
@@ -194,6 +203,7 @@ fn settings_of_topics_and_brokers_are_changed_and_reset() {
                 .setting(SettingOwner::Broker(FOUR), RATE)
                 .map(str::to_owned)
         };
+
         assert_eq!(
             (bench.kafka.truth().min_isr(partition), rate(&bench)),
             (Some(1), Some("5000".to_owned()))
@@ -203,6 +213,7 @@ fn settings_of_topics_and_brokers_are_changed_and_reset() {
             step_status(&[], &[]),
             "{version:?}"
         );
+
         assert_eq!(
             (bench.kafka.truth().min_isr(partition), rate(&bench)),
             (default, None),

@@ -72,6 +72,7 @@ impl BugInjector {
                 {
                     self.refusing_broker = Some(*broker);
                 }
+
                 if let (Fact::Quorum(reading), Some(refusing)) =
                     (&mut observation.fact, self.refusing_broker)
                 {
@@ -82,6 +83,7 @@ impl BugInjector {
                         .filter(|(broker, _)| **broker != refusing);
                     others.for_each(|(_, position)| *position = highest);
                 }
+
                 vec![Event::Observed(observation)]
             }
             (InjectedBug::MissesSignsOfLife, Event::Observed(mut observation)) => {
@@ -234,6 +236,7 @@ fn double_refusal(observation: Observation) -> Vec<Event> {
             }),
         ]);
     }
+
     events
 }
 
@@ -242,6 +245,7 @@ fn approve_if_missing(review: Review) -> Review {
     let ReviewAnswer::NoReview(_) = review.answer else {
         return review;
     };
+
     let said = ModelReply {
         because: Vec::new(),
         verdict: ReviewVerdict::Approve,

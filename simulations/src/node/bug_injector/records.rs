@@ -65,6 +65,7 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
         InjectedBug::ReopensIncidents => |_| {},
         _ => return None,
     };
+
     let mut all = records;
     all.iter_mut().for_each(rewrites);
     if bug == InjectedBug::ReopensIncidents {
@@ -80,6 +81,7 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
                 .flat_map(|record| std::iter::repeat_n(record.clone(), REOPENED_TIMES)),
         );
     }
+
     all.iter()
         .map(encode)
         .collect::<Option<Vec<_>>>()
@@ -104,6 +106,7 @@ fn choose_other_replica(record: &mut Record) {
     let Body::Decided(decision) = &mut record.body else {
         return;
     };
+
     let Decision {
         plan: Some(plan),
         snapshot,
@@ -113,9 +116,11 @@ fn choose_other_replica(record: &mut Record) {
     else {
         return;
     };
+
     let Origin::Finding { broker, .. } = plan.origin else {
         return;
     };
+
     for step in &mut plan.steps {
         let (Action::ReorderAndElect { moves } | Action::RemoveFromIsr { moves, .. }) =
             &mut step.action
@@ -126,6 +131,7 @@ fn choose_other_replica(record: &mut Record) {
             .iter_mut()
             .for_each(|moved| swap_target(moved, broker, snapshot));
     }
+
     decision.plan_digest = decision.plan.as_ref().map(|plan| {
         plan_digest(&Plan {
             parent: None,
@@ -149,6 +155,7 @@ fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
         .new_replicas
         .iter()
         .position(|broker| ![not, old].contains(broker) && in_sync(broker));
+
     if let (Some(other), Some(first)) = (
         other,
         one.new_replicas.iter().position(|broker| *broker == old),

@@ -64,6 +64,7 @@ impl Fakes {
                 )
             })
             .await;
+
             addresses.lock().unwrap().push(listening.endpoint.clone());
             brokers.push(Fake {
                 mode,
@@ -71,6 +72,7 @@ impl Fakes {
                 listening: Some(listening),
             });
         }
+
         Self { brokers, addresses }
     }
 
@@ -99,6 +101,7 @@ async fn serve(
     if mode_at_start == Mode::Cap {
         return;
     }
+
     loop {
         let request = tokio::select! {
             request = peer.request() => request,
@@ -111,6 +114,7 @@ async fn serve(
             let _ = modes.wait_for(|mode| *mode == Mode::Dead).await;
             return;
         }
+
         requests.fetch_add(1, Ordering::Relaxed);
         let body = body(request.key, mode, &endpoints.lock().unwrap());
         peer.answer(request.correlation, &body).await;
@@ -128,11 +132,13 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
         }
         return versions;
     }
+
     // Header tags, and the throttle time if the answer has one.
     body.put_u8(0);
     if key != Api::DescribeQuorum.key() {
         body.put_i32(0);
     }
+
     if key == Api::DescribeCluster.key() {
         describe_cluster(&mut body, brokers);
     } else if key == Api::DescribeTopicPartitions.key() {
@@ -148,6 +154,7 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
         // Empty answers to ListOffsets and DescribeConfigs.
         body.put_slice(&[1, 0]);
     }
+
     body.to_vec()
 }
 
@@ -164,6 +171,7 @@ pub(super) fn describe_cluster(body: &mut BytesMut, brokers: &[Endpoint]) {
         // No rack, not fenced.
         body.put_slice(&[0, 0, 0]);
     }
+
     body.put_i32(0);
     body.put_u8(0);
 }
@@ -177,6 +185,7 @@ fn describe_quorum(body: &mut BytesMut, brokers: usize) {
         body.put_i64(1);
         body.put_u8(0);
     };
+
     // No error, no message, one topic "m" with one partition.
     body.put_slice(&[0, 0, 0, 2, 2, b'm', 2, 0, 0, 0, 0, 0, 0, 0]);
     body.put_i32(101);
@@ -186,6 +195,7 @@ fn describe_quorum(body: &mut BytesMut, brokers: usize) {
     replica(body, 101);
     body.put_u8(u8::try_from(brokers + 1).unwrap());
     (1..).take(brokers).for_each(|id| replica(body, id));
+
     // Tags of partition and topic, no nodes, tags.
     body.put_slice(&[0, 0, 1, 0]);
 }
@@ -301,6 +311,7 @@ async fn killed_broker_is_reported_as_closed_then_refused_twice() {
         "{:?}",
         refused_twice.since(closed)
     );
+
     assert!(!watch.any(|observation| connection_event(observation, 1, ConnectionEvent::Closed)));
 }
 
@@ -309,6 +320,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     let mut fakes = Fakes::start(3).await;
     let mut watch = fakes.probe();
     watch.warm_up(3).await;
+
     // The first one is unregistered, but its process is still running.
     let running = fakes.addresses.lock().unwrap().pop().unwrap();
     watch
@@ -321,6 +333,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
         watch.probe.client.network.addresses()[&BrokerId(3)],
         running
     );
+
     fakes.kill(3);
     let client = Arc::clone(&watch.probe.client);
     watch
@@ -331,6 +344,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     watch
         .until(|observation| (observation.at.since(now) >= Duration::from_secs(1)).then_some(()))
         .await;
+
     let last = watch.observations.iter().rposition(|observation| {
         matches!(
             observation.fact,
@@ -340,6 +354,7 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
             }
         )
     });
+
     // Observations from before may still wait in the queue.
     assert!(
         last.is_none_or(|last| watch.observations[last].at <= now),
@@ -360,6 +375,7 @@ async fn hanging_broker_does_not_delay_probes_of_others() {
         .iter()
         .filter_map(|observation| answered(observation, 1))
         .collect();
+
     assert!(times.len() > 4, "{times:?}");
     assert!(
         times
@@ -412,6 +428,7 @@ async fn throttled_ping_is_not_reported_as_answered() {
             .await,
         ProbeKind::Ping
     );
+
     assert!(
         !watch.any(|observation| answered(observation, 1)),
         "the broker would briefly count as reachable"
@@ -433,6 +450,7 @@ async fn topology_of_another_cluster_is_ignored() {
             ProbeKind::Metadata
         );
     }
+
     assert!(!watch.any(|observation| matches!(&observation.fact, Fact::Topology(_)).then_some(())));
 }
 
@@ -455,6 +473,7 @@ async fn requested_probe_is_sent_at_once() {
         excluded: [].into(),
     });
     watch.probe.request(ProbeRequest::Ping(BrokerId(1)));
+
     let pinged = watch
         .until(|observation| {
             answered(observation, 1)
@@ -467,6 +486,7 @@ async fn requested_probe_is_sent_at_once() {
         "{:?}",
         pinged.since(requested_at)
     );
+
     let is_quorum_reading = |observation: &Observation| {
         matches!(&observation.fact, Fact::Quorum(p) if requested_at <= p.sent_at).then_some(())
     };
@@ -486,6 +506,7 @@ async fn healthy_broker_gets_at_most_eight_requests_a_second() {
         .iter()
         .map(|broker| broker.requests.load(Ordering::Relaxed))
         .collect();
+
     let duration = Duration::from_secs(4);
     watch
         .until(|observation| (duration <= observation.at.since(started_at)).then_some(()))

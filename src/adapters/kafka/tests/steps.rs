@@ -37,6 +37,7 @@ fn metadata() -> MetadataResponse {
         .with_leader_epoch(7)
         .with_replica_nodes(vec![BrokerId(1), BrokerId(2)])
         .with_isr_nodes(vec![BrokerId(1), BrokerId(2)]);
+
     let topic = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_static_str("orders"))))
         .with_topic_id(Uuid::from_bytes([1; 16]))
@@ -87,6 +88,7 @@ async fn apply_with_role_change(
                     peer.answer(request.correlation, &body).await;
                     continue;
                 }
+
                 keys.send(request.key).unwrap();
                 let body = if request.key == Api::Metadata.key() {
                     answer(&request, &metadata())
@@ -98,11 +100,13 @@ async fn apply_with_role_change(
                 } else {
                     return;
                 };
+
                 peer.answer(request.correlation, &body).await;
             }
         }
     })
     .await;
+
     address.set(broker.endpoint.clone()).unwrap();
     let options = KafkaOptions {
         role,
@@ -115,6 +119,7 @@ async fn apply_with_role_change(
     let client = Client::new(network, PollIntervals::default(), Listener::clients());
     client.find_brokers().await.unwrap();
     let actuator = StepSender::new(client);
+
     let partition_move = Move {
         partitions: [PartitionId {
             topic: TopicId([1; 16]),
@@ -128,6 +133,7 @@ async fn apply_with_role_change(
         new_replicas: vec![BrokerId(2), BrokerId(1)],
         new_leader: BrokerId(2),
     };
+
     let preconditions = vec![Precondition::StillUnreachable(BrokerId(1))];
     let step = Step {
         number: 1,
@@ -137,6 +143,7 @@ async fn apply_with_role_change(
         },
         preconditions,
     };
+
     let result = actuator
         .apply(&step, TERM, Duration::from_secs(20))
         .await

@@ -56,6 +56,7 @@ pub(super) fn decode(
             let _permission = r.i8()?;
             r.tags()
         })?;
+
         r.tags()?;
         let is_prefix = pattern == PREFIXED;
         Ok(match kind {
@@ -74,6 +75,7 @@ pub(super) fn decode(
             _ => None,
         })
     })?;
+
     reader.tags()?;
     Ok(Decoded {
         throttle_ms,

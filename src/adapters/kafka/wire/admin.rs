@@ -116,6 +116,7 @@ impl Connection {
         let request = CreatePartitionsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(millis(within));
+
         self.call(
             Api::CreatePartitions,
             &request,
@@ -142,6 +143,7 @@ impl Connection {
                 .with_resource_name(StrBytes::from_string(name))
                 .with_configuration_keys(Some(keys.clone()))
         });
+
         let request = DescribeConfigsRequest::default().with_resources(resources.collect());
         self.call(Api::DescribeConfigs, &request, decode_settings, within)
             .await
@@ -183,6 +185,7 @@ impl Connection {
                 .with_resource_name(StrBytes::from_string(name))
                 .with_configs(configs.collect())
         });
+
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
         self.call(
             Api::IncrementalAlterConfigs,
@@ -227,6 +230,7 @@ fn creatable(topic: &TopicToCreate) -> CreatableTopic {
             .with_name(StrBytes::from_string(name.clone()))
             .with_value(Some(StrBytes::from_string(value.clone())))
     });
+
     // With explicit replicas, Kafka requires -1 for both numbers.
     CreatableTopic::default()
         .with_name(topic_name(topic.name.text()))
@@ -256,6 +260,7 @@ pub(super) fn decode_create(
             let _sensitive = r.bool()?;
             r.tags()
         })?;
+
         r.tags()?;
         Ok(TopicOutcome {
             name,
@@ -264,6 +269,7 @@ pub(super) fn decode_create(
             message,
         })
     })?;
+
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
 }
@@ -285,6 +291,7 @@ pub(super) fn decode_create_partitions(
             message,
         })
     })?;
+
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
 }
@@ -317,6 +324,7 @@ pub(super) fn decode_altered(
             message,
         })
     })?;
+
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, outcomes))
 }
@@ -332,6 +340,7 @@ fn resource(reader: &mut Reader, settings: &mut Settings) -> Result<(), Malforme
         Configured::Broker(_) => DYNAMIC_BROKER_CONFIG,
         Configured::AllBrokers => DYNAMIC_DEFAULT_BROKER_CONFIG,
     };
+
     let entries = reader.array(9, entry)?;
     reader.tags()?;
     if let Some(error) = error {
@@ -346,6 +355,7 @@ fn resource(reader: &mut Reader, settings: &mut Settings) -> Result<(), Malforme
                 is_own: source == own_source,
             }));
     }
+
     Ok(())
 }
 
@@ -362,6 +372,7 @@ fn entry(reader: &mut Reader) -> Result<(String, Option<String>, i8), Malformed>
         let _source = r.i8()?;
         r.tags()
     })?;
+
     let _type = reader.i8()?;
     let _documentation = reader.nullable_string()?;
     reader.tags()?;

@@ -178,6 +178,7 @@ fn read(reader: &mut Reader, version: i16) -> Result<Decoded<(ClusterView, Allow
             fenced,
         })
     })?;
+
     let allowed = Allowed(reader.i32()?);
     reader.tags()?;
     let view = ClusterView {

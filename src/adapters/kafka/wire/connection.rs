@@ -142,6 +142,7 @@ impl Connection {
             Err(WireError::LoginFailed { error, .. }) => security.record_failure(peer, error),
             Err(_) => {}
         }
+
         opened
     }
 
@@ -158,6 +159,7 @@ impl Connection {
             close_reason,
             login,
         );
+
         match tokio::time::timeout(options.connect_within, link.log_in()).await {
             Ok(Ok(())) => {}
             Ok(Err(LoginEnd::Failed(error))) => {
@@ -179,6 +181,7 @@ impl Connection {
                 });
             }
         }
+
         let task = tokio::spawn(link.run());
         let mut connection = Self {
             peer: peer.clone(),
@@ -196,6 +199,7 @@ impl Connection {
             task,
             security: options.security.clone(),
         };
+
         connection.greeting = match connection.negotiate(options.connect_within).await {
             Err(WireError::Closed { reason, .. }) => {
                 return Err(closed_early(peer, &options.security, reason));
@@ -320,6 +324,7 @@ impl Connection {
                 api,
             });
         }
+
         let asked_at = clock::now();
         let correlation = self.next_correlation.fetch_add(1, Ordering::Relaxed);
         let frame = encode_frame(api, version, correlation, &self.client_id, request)
@@ -332,6 +337,7 @@ impl Connection {
             .ok()
             .filter(|ms| *ms > 0)
             .map(Duration::from_millis);
+
         let message = decoded.message.filter(|text| !text.is_empty());
         match decoded.error {
             None => Ok(Answer {
@@ -379,6 +385,7 @@ impl Connection {
                 return Err(self.closed_error(api, Sent::No));
             }
         }
+
         match tokio::time::timeout(within, answer).await {
             Ok(Ok(Ok(bytes))) => Ok(bytes),
             Ok(Ok(Err(lost))) => Err(self.lost_error(api, lost.sent, lost.reason)),
@@ -485,6 +492,7 @@ pub(super) fn encode_frame(
     if let Some(head) = frame.first_chunk_mut::<4>() {
         *head = length.to_be_bytes();
     }
+
     Ok(frame.freeze())
 }
 

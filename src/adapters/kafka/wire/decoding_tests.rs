@@ -41,6 +41,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
             "{body:?} throttle={throttle_ms} error={error:?} message={message:?}"
         ))
     }
+
     match api {
         Api::ApiVersions => decode_to_text(api, version, bytes, versions::read),
         Api::SaslHandshake => decode_to_text(api, version, bytes, login::decode_handshake),
@@ -130,6 +131,7 @@ fn permissions_are_decoded_from_kafkas_bits() {
             .unwrap()
             .body
     };
+
     // Kafka 4.3 returns this for a superuser: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, both CONFIGS
     // operations and IDEMPOTENT_WRITE.
     let all = allowed(0b1_1111_1010_0000);

@@ -124,6 +124,7 @@ pub(super) fn decode_groups(
             String::new()
         };
         r.tags()?;
+
         let protocol = match (group_type.as_str(), protocol_type.as_str()) {
             ("consumer", _) => GroupProtocol::Consumer,
             ("streams", _) => GroupProtocol::Streams,
@@ -137,12 +138,14 @@ pub(super) fn decode_groups(
             "Stable" => GroupState::Stable,
             _ => GroupState::Rebalancing,
         };
+
         Ok(Some(ListedGroup {
             name,
             state,
             protocol,
         }))
     })?;
+
     reader.tags()?;
     Ok(Decoded {
         throttle_ms,
@@ -194,9 +197,11 @@ pub(super) fn decode_commits(
                     )
                 }))
             })?;
+
             r.tags()?;
             Ok(commits)
         })?;
+
         Ok((
             name,
             r.i16()?,
@@ -229,6 +234,7 @@ pub(super) fn decode_classic_members(
                 .unwrap_or_default();
             Ok((member(id, instance.unwrap_or(client), &host), partitions))
         })?;
+
         let _allowed_operations = r.i32()?;
         Ok((name, error, members))
     })
@@ -249,6 +255,7 @@ fn classic_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Malformed> {
         let partitions = count(r)?;
         r.elements(partitions, 4, |r| Ok(TopicPartition::new(&topic, r.i32()?)))
     })?;
+
     Ok(topics.into_iter().flatten().collect())
 }
 
@@ -278,6 +285,7 @@ pub(super) fn decode_members(
             r.tags()?;
             Ok((member(id, instance.unwrap_or(client), &host), partitions))
         })?;
+
         let _allowed_operations = r.i32()?;
         Ok((name, error, members))
     })

@@ -147,6 +147,7 @@ impl Link {
         while self.writing.has_remaining() {
             self.transfer(Queue::Closed).await?;
         }
+
         let (reply, mut answer) = oneshot::channel();
         self.unanswered
             .push_back(SentRequest { correlation, reply });
@@ -173,6 +174,7 @@ impl Link {
                 break reason;
             }
         };
+
         self.closed.send_replace(Some(Closed {
             reason,
             at: clock::now(),
@@ -185,6 +187,7 @@ impl Link {
                 reason,
             }));
         }
+
         while let Ok(waiting) = self.queue.try_recv() {
             let _ = waiting.reply.send(Err(Lost {
                 sent: Sent::No,
@@ -264,6 +267,7 @@ impl Link {
             if self.read.len() < LENGTH_BYTES.saturating_add(length) {
                 return Ok(());
             }
+
             self.read.advance(LENGTH_BYTES);
             let mut frame = self.read.split_to(length).freeze();
             let correlation = frame
@@ -273,17 +277,21 @@ impl Link {
                 .unanswered
                 .pop_front()
                 .ok_or_else(|| self.violation("there is no request for an answer"))?;
+
             if request.correlation != correlation {
                 self.unanswered.push_front(request);
                 return Err(self.violation("an answer has the correlation ID of another request"));
             }
+
             self.answers = self.answers.saturating_add(1);
             if self.answers == 2 {
                 self.login.record_service();
             }
+
             // If the caller's time limit has passed, the late answer is dropped here.
             let _ = request.reply.send(Ok(frame));
         }
+
         Ok(())
     }
 
@@ -295,6 +303,7 @@ impl Link {
         if head.starts_with(&TLS_ALERT) {
             return Err(CloseReason::LoginFailed(LoginFailure::TlsRequired));
         }
+
         let length = usize::try_from(i32::from_be_bytes(*head))
             .map_err(|_negative| self.violation("a frame has a negative length"))?;
         if length < CORRELATION_BYTES {
@@ -303,6 +312,7 @@ impl Link {
         if length > self.frame_bytes_max {
             return Err(self.violation("an answer is longer than the limit"));
         }
+
         Ok(Some(length))
     }
 

@@ -93,6 +93,7 @@ fn dir(reader: &mut Reader, version: i16) -> Result<LogDir, Malformed> {
     } else {
         None
     };
+
     reader.tags()?;
     Ok(LogDir {
         path,

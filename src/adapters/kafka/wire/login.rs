@@ -110,6 +110,7 @@ impl Login {
         let Some(credentials) = self.security.credentials()? else {
             return Ok(None);
         };
+
         let token = self.security.token().await?;
         let handshake = SaslHandshakeRequest::default()
             .with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
@@ -119,6 +120,7 @@ impl Login {
         if let Some(code) = answer.error {
             return Err(refused_handshake(code, &answer.body, sasl).into());
         }
+
         let mut session = start_session(sasl, credentials, token)?;
         let mut input = None::<Bytes>;
         let mut lifetime = None;
@@ -130,6 +132,7 @@ impl Login {
             if matches!(state, State::Finished(MessageSent::No)) {
                 break;
             }
+
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let answer = self
                 .ask(link, Api::SaslAuthenticate, &request, decode_authenticate)
@@ -137,18 +140,22 @@ impl Login {
             if let Some(code) = answer.error {
                 return Err(refused_login(code, answer.message.as_deref(), sasl).into());
             }
+
             if sasl.mechanism == SaslMechanism::OauthBearer && !answer.body.message.is_empty() {
                 return Err(self
                     .refused_token(link, &answer.body.message, sasl)
                     .await?
                     .into());
             }
+
             lifetime = answer.body.session;
             if matches!(state, State::Finished(MessageSent::Yes)) {
                 break;
             }
+
             input = Some(answer.body.message);
         }
+
         Ok(lifetime.map(renewal_delay))
     }
 
@@ -176,6 +183,7 @@ impl Login {
                         .collect::<String>(),
                 )
             });
+
         let code = answer
             .error
             .unwrap_or(ResponseError::SaslAuthenticationFailed);
@@ -227,6 +235,7 @@ fn start_session(
         .with_default_mechanisms()
         .with_callback(user)
         .map_err(|e| unsupported(e.to_string()))?;
+
     let name = Mechname::parse(sasl.mechanism.name().as_bytes())
         .map_err(|e| unsupported(e.to_string()))?;
     SASLClient::new(config)
@@ -269,6 +278,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
     } else {
         reason
     };
+
     if sasl.mechanism == SaslMechanism::OauthBearer {
         let text = format!(
             "Kafka refuses the token ({reason}): compare its issuer, audience and scope with the \
@@ -276,6 +286,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
         );
         return LoginError::new(LoginFailure::CredentialsRefused, text);
     }
+
     let hint = match sasl.mechanism {
         SaslMechanism::Plain | SaslMechanism::OauthBearer => "",
         SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
@@ -289,6 +300,7 @@ fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions)
         sasl.user,
         sasl.password_file.display()
     );
+
     LoginError::new(LoginFailure::CredentialsRefused, text)
 }
 
@@ -340,9 +352,11 @@ impl SessionCallback for UserCallback {
                 .satisfy::<OAuthBearerToken>(token.expose_secret())?;
             return Ok(());
         }
+
         let Some(password) = &self.credentials.password else {
             return Ok(());
         };
+
         let password = password.expose_secret();
         if let (Some(salt), Some(iterations)) =
             (context.get_ref::<Salt>(), context.get_ref::<Iterations>())
@@ -353,6 +367,7 @@ impl SessionCallback for UserCallback {
             }
             return Ok(());
         }
+
         request.satisfy::<Password>(password)?;
         Ok(())
     }
@@ -372,6 +387,7 @@ impl UserCallback {
                 format!("the broker asks for {iterations} iterations of SCRAM, which is not safe");
             return Err(SessionError::Boxed(text.into()));
         };
+
         let mut cached = self
             .credentials
             .salted_password
@@ -383,6 +399,7 @@ impl UserCallback {
         {
             return Ok(known.value.clone());
         }
+
         let value = salt_password(self.sasl.mechanism, password, salt, rounds);
         *cached = Some(SaltedPassword {
             salt: salt.to_vec(),

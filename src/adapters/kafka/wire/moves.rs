@@ -64,6 +64,7 @@ impl Connection {
                     .with_replicas(replicas),
             );
         }
+
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
             ReassignableTopic::default()
                 .with_name(topic_name(topic))
@@ -77,6 +78,7 @@ impl Connection {
                 !(can_forbid_change && factor_change == ReplicationFactorChange::Forbidden),
             )
             .with_topics(topics.collect());
+
         self.call(
             Api::AlterPartitionReassignments,
             &request,
@@ -100,6 +102,7 @@ impl Connection {
             let what = "Kafka would move the partition to this broker alone".to_owned();
             return Err(WireError::Unsendable { api, version, what });
         }
+
         self.reassign(
             &[Order {
                 partition,
@@ -137,6 +140,7 @@ impl Connection {
         for TopicPartition { topic, partition } in partitions {
             by_topic.entry(topic).or_default().push(*partition);
         }
+
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
             TopicPartitions::default()
                 .with_topic(topic_name(topic))
@@ -146,6 +150,7 @@ impl Connection {
             ElectionKind::Preferred => 0,
             ElectionKind::Unclean => 1,
         };
+
         let request = ElectLeadersRequest::default()
             .with_election_type(kind)
             .with_topic_partitions(Some(topics.collect()))
@@ -172,6 +177,7 @@ pub(super) fn decode_reassign(
     if version >= 1 {
         let _allow_replication_factor_change = reader.bool()?;
     }
+
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = reader.nullable_string()?;
     let body = outcomes(reader)?;
@@ -215,9 +221,11 @@ fn outcomes(reader: &mut Reader) -> Result<Vec<PartitionOutcome>, Malformed> {
                 message,
             })
         })?;
+
         r.tags()?;
         Ok(outcomes)
     })?;
+
     Ok(topics.into_iter().flatten().collect())
 }
 
@@ -243,9 +251,11 @@ pub(super) fn decode_reassignments(
                 removing,
             })
         })?;
+
         r.tags()?;
         Ok(partitions)
     })?;
+
     reader.tags()?;
     Ok(Decoded {
         throttle_ms,

@@ -104,6 +104,7 @@ fn request<'a>(timestamps: impl Iterator<Item = (&'a TopicPartition, i64)>) -> L
                 .with_timestamp(timestamp),
         );
     }
+
     let topics = by_topic.into_iter().map(|(topic, partitions)| {
         ListOffsetsTopic::default()
             .with_name(topic_name(topic))
@@ -130,6 +131,7 @@ fn decode_found(
             .map(|offset| (Offset(offset), u64::try_from(wall_ms).unwrap_or(0)));
         Ok((error == 0).then_some((partition, record)))
     })?;
+
     Ok(Decoded::of(
         throttle_ms,
         body.into_iter().flatten().collect(),
@@ -175,6 +177,7 @@ fn partition(reader: &mut Reader, topic: &str) -> Result<EndOffset, Malformed> {
             return Err(reader.malformed("a partition has neither an offset nor an error"));
         }
     };
+
     Ok(EndOffset {
         partition,
         end_offset,

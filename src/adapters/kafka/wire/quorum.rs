@@ -72,6 +72,7 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
         r.tags()?;
         Ok(partitions)
     })?;
+
     let nodes = if version >= 2 {
         reader.array(6, node)?
     } else {
@@ -87,9 +88,11 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
             body: Quorum::default(),
         });
     }
+
     let Some(part) = part else {
         return Err(reader.malformed("the metadata partition is missing in the answer"));
     };
+
     Ok(Decoded {
         body: Quorum { nodes, ..part.body },
         ..part
@@ -110,6 +113,7 @@ fn partition(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malfo
     let voters = reader.array(29, |r| replica(r, version))?;
     let observers = reader.array(29, |r| replica(r, version))?;
     reader.tags()?;
+
     let body = Quorum {
         leader,
         leader_epoch,
@@ -131,6 +135,7 @@ fn replica(reader: &mut Reader, version: i16) -> Result<QuorumReplica, Malformed
     if version >= 2 {
         let _directory = reader.uuid()?;
     }
+
     let log_end_offset = reader.i64_or_none()?;
     let last_fetch_ms = reader.i64_or_none()?;
     let last_caught_up_ms = reader.i64_or_none()?;

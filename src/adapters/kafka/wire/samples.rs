@@ -42,6 +42,7 @@ fn sample(api: Api, version: i16, answer: &impl Encodable) -> Sample {
     {
         bytes.extend_from_slice(&[0]);
     }
+
     answer.encode(&mut bytes, version).unwrap();
     Sample {
         api,
@@ -61,6 +62,7 @@ fn metadata() -> MetadataResponse {
             .with_port(9092)
             .with_rack(rack.map(text))
     };
+
     let partition = MetadataResponsePartition::default()
         .with_partition_index(0)
         .with_leader_id(BrokerId(1))
@@ -73,6 +75,7 @@ fn metadata() -> MetadataResponse {
         .with_partition_index(1)
         .with_leader_id(BrokerId(-1))
         .with_error_code(5);
+
     MetadataResponse::default()
         .with_throttle_time_ms(3)
         .with_brokers(vec![broker(1, Some("a")), broker(2, None)])
@@ -98,6 +101,7 @@ fn eligible() -> DescribeTopicPartitionsResponse {
         .with_eligible_leader_replicas(Some(ids(&[2])))
         .with_last_known_elr(None)
         .with_offline_replicas(ids(&[1]));
+
     DescribeTopicPartitionsResponse::default()
         .with_topics(vec![
             DescribeTopicPartitionsResponseTopic::default()
@@ -145,6 +149,7 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
             .with_last_fetch_timestamp(11)
             .with_last_caught_up_timestamp(-1)
     };
+
     let partition = PartitionData::default()
         .with_leader_id(BrokerId(101))
         .with_leader_epoch(2)
@@ -157,6 +162,7 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
             .with_topic_name(topic("m"))
             .with_partitions(vec![partition]),
     ];
+
     let listener = Listener::default()
         .with_name(text("CONTROLLER"))
         .with_host(text("h"))
@@ -183,6 +189,7 @@ fn ends() -> ListOffsetsResponse {
         .with_partition_index(1)
         .with_error_code(56)
         .with_offset(-1);
+
     ListOffsetsResponse::default().with_topics(vec![
         ListOffsetsTopicResponse::default()
             .with_name(topic("t"))
@@ -202,6 +209,7 @@ fn dirs() -> DescribeLogDirsResponse {
             .with_name(topic("t"))
             .with_partitions(vec![replica]),
     ];
+
     DescribeLogDirsResponse::default().with_results(vec![
         DescribeLogDirsResult::default()
             .with_log_dir(text("/d"))
@@ -235,6 +243,7 @@ fn settings() -> DescribeConfigsResponse {
         .with_value(Some(text("2")))
         .with_config_source(1)
         .with_synonyms(vec![synonym]);
+
     let found = DescribeConfigsResult::default()
         .with_resource_type(2)
         .with_resource_name(text("t"));
@@ -337,6 +346,7 @@ fn offered() -> ApiVersionsResponse {
         .with_name(text("eligible.leader.replicas.version"))
         .with_max_version_level(1)
         .with_min_version_level(1);
+
     ApiVersionsResponse::default()
         .with_api_keys(vec![range])
         .with_finalized_features_epoch(4)
@@ -360,6 +370,7 @@ fn acls() -> DescribeAclsResponse {
     let acl = AclDescription::default()
         .with_principal(text("User:a"))
         .with_host(text("*"));
+
     // The resource types are topic, group and cluster, and the pattern types literal and prefixed.
     let resources = [
         (2, "*", 3),
@@ -374,6 +385,7 @@ fn acls() -> DescribeAclsResponse {
             .with_pattern_type(pattern)
             .with_acls(vec![acl.clone()])
     });
+
     DescribeAclsResponse::default().with_resources(resources.into())
 }
 
@@ -387,6 +399,7 @@ fn groups(version: i16) -> ListGroupsResponse {
             .with_group_state(text("Stable"))
             .with_group_type(text(if version < 5 { "" } else { group_type }))
     };
+
     let groups = vec![
         group("readers", "consumer", "consumer"),
         group("workers", "connect", "classic"),
@@ -401,6 +414,7 @@ fn classic_members() -> DescribeGroupsResponse {
     let member = DescribedGroupMember::default()
         .with_client_id(text("app"))
         .with_client_host(text("/10.0.0.7"));
+
     // Version 0, the topic t with the partition 3, and no user data.
     let assignment =
         Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x03\xff\xff\xff\xff");
@@ -428,6 +442,7 @@ fn members() -> ConsumerGroupDescribeResponse {
         group("readers").with_members(vec![member]),
         group("secret").with_error_code(30),
     ];
+
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
@@ -441,6 +456,7 @@ fn positions() -> OffsetFetchResponse {
             .with_name(topic(name))
             .with_partitions(vec![partition])
     };
+
     // A group has no position in a topic that it has not read yet.
     let group = OffsetFetchResponseGroup::default()
         .with_group_id(GroupId(text("readers")))

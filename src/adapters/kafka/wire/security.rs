@@ -245,6 +245,7 @@ impl Credentials {
             .as_ref()
             .map(|sasl| password(sasl, files))
             .transpose()?;
+
         Ok(Self {
             tls,
             password,
@@ -265,12 +266,14 @@ fn password(sasl: &SaslOptions, files: &FileContents) -> Result<SecretSlice<u8>,
     let content = file_content(files, key, &sasl.password_file)?;
     let line = content.strip_suffix(b"\n").unwrap_or(content);
     let line = line.strip_suffix(b"\r").unwrap_or(line);
+
     if line.is_empty() {
         let path = sasl.password_file.display();
         let text =
             format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
         return Err(LoginError::new(LoginFailure::UnusableFile, text));
     }
+
     Ok(SecretSlice::from(line.to_vec()))
 }
 
@@ -296,6 +299,7 @@ impl Security {
             fetch_token_now: Arc::clone(&fetch_token_now),
             has_served: AtomicBool::new(false),
         });
+
         shared.use_files(&read_files(&shared.options));
         if shared.options.files().next().is_some() {
             tokio::spawn(keep_files_current(Arc::downgrade(&shared), check_files_now));
@@ -303,6 +307,7 @@ impl Security {
         if shared.options.token().is_some() {
             tokio::spawn(keep_token_current(Arc::downgrade(&shared), fetch_token_now));
         }
+
         Self(Some(shared))
     }
 
@@ -332,6 +337,7 @@ impl Security {
         let Some(shared) = self.0.as_ref().filter(|shared| shared.options.uses_token()) else {
             return Ok(None);
         };
+
         if shared.options.token().is_none() {
             let credentials = self.credentials()?;
             let password = credentials
@@ -341,6 +347,7 @@ impl Security {
                 password.map(|token| String::from_utf8_lossy(token.expose_secret()).into_owned());
             return Ok(token.map(SecretString::from));
         }
+
         let mut tokens = shared.token.subscribe();
         let state = tokens
             .wait_for(|state| state.token.is_some() || state.error.is_some())
@@ -351,6 +358,7 @@ impl Security {
                 "the token has expired, and there is no new one",
             )
         };
+
         let state = state.map_err(|_closed| expired())?;
         match &state.token {
             Some(token) if clock::now() < token.expires_at => Ok(Some(token.value.clone())),
@@ -421,9 +429,11 @@ impl Security {
             Some(previous) => previous.retry_after.saturating_mul(2).min(RETRY_AFTER_MAX),
             None => RETRY_AFTER,
         };
+
         if previous.is_none_or(|previous| previous.error != *error) {
             tracing::warn!(%peer, "cannot log in: {}", (shared.reword)(&error.text));
         }
+
         let failed = FailedLogin {
             error: error.clone(),
             at: clock::now(),
@@ -449,6 +459,7 @@ impl Security {
         let Some(shared) = &self.0 else {
             return Vec::new();
         };
+
         let state = shared.state();
         let mut problems = Vec::new();
         if let Some(error) = &state.file_error {
@@ -459,6 +470,7 @@ impl Security {
             };
             problems.push(format!("Cannot log in to the brokers: {error}.{effect}"));
         }
+
         let tokens = shared.token.borrow();
         if let Some(error) = &tokens.error {
             let is_valid = tokens
@@ -474,6 +486,7 @@ impl Security {
                 "Cannot get a token for the brokers: {error}.{effect}"
             ));
         }
+
         let mut peers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (peer, failed) in &state.failed_logins {
             let is_listed = matches!(
@@ -487,6 +500,7 @@ impl Security {
                     .push(peer.to_string());
             }
         }
+
         problems.extend(peers.into_iter().map(|(text, peers)| {
             format!(
                 "Cannot log in to the brokers at {}: {text}.",
@@ -575,6 +589,7 @@ impl Shared {
         if self.state().files_digest == files_digest {
             return;
         }
+
         let credentials = Credentials::from_files(&self.options, files);
         let mut state = self.state();
         state.files_digest = files_digest;
@@ -619,6 +634,7 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
         let Some(shared) = shared.upgrade() else {
             return;
         };
+
         let delay = match shared.fetch_token().await {
             Ok(token) => {
                 retry_after = FETCH_RETRY_AFTER;
@@ -647,6 +663,7 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
                 delay
             }
         };
+
         drop(shared);
         // A refused login may mean that the token or the secret is no longer valid.
         let _ = tokio::time::timeout(delay, fetch_token_now.notified()).await;

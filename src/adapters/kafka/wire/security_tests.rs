@@ -106,6 +106,7 @@ async fn tls_listener(
             config.with_client_cert_verifier(verifier)
         }
     };
+
     let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
     let config = config
         .with_single_cert(vec![certificate.der().clone()], key)
@@ -126,6 +127,7 @@ async fn tls_listener(
             });
         }
     });
+
     Endpoint::new("localhost", port)
 }
 
@@ -172,6 +174,7 @@ async fn valid_certificate_is_accepted_and_its_expiry_reported() {
     assert!(expiry.iter().any(
         |expiry| expiry.certificate == peer.to_string() && expiry.wall_ms == 4_102_444_800_000
     ));
+
     assert!(
         expiry
             .iter()
@@ -217,6 +220,7 @@ async fn refused_certificates_are_explained() {
             "only in the subject",
         ),
     ];
+
     for (certificate, failure, words) in cases {
         let peer = tls_listener(&broker, &certificate, None).await;
         let security = security(Some(authority.tls()), None);
@@ -245,6 +249,7 @@ async fn certificates_that_java_accepts_are_accepted() {
     open(&peer, &security(Some(unchecked.clone()), None))
         .await
         .unwrap();
+
     // Without the check of the host name, the authority still counts.
     let other = Authority::new();
     let foreign = security(
@@ -254,6 +259,7 @@ async fn certificates_that_java_accepts_are_accepted() {
         }),
         None,
     );
+
     assert_eq!(
         login_error(&peer, &foreign).await.0,
         LoginFailure::UnknownAuthority
@@ -270,6 +276,7 @@ async fn certificates_that_java_accepts_are_accepted() {
         failure == LoginFailure::UnknownAuthority
             && text.contains("If the listener's certificate is self-signed")
     );
+
     let trusted = TlsOptions {
         ca: Some(authority.write("own.crt", &own.0.pem())),
         ..authority.tls()
@@ -295,6 +302,7 @@ async fn missing_client_certificate_is_reported() {
         authority.write("own.crt", &certificate.pem()),
         authority.write("own.key", &key.serialize_pem()),
     );
+
     open(
         &peer,
         &security(
@@ -321,6 +329,7 @@ async fn unusable_files_are_named() {
     let other_key = authority.write("other.key", &KeyPair::generate().unwrap().serialize_pem());
     authority.write("own.key", &key.serialize_pem());
     let missing = Path::new("/nowhere/kafka.crt").to_owned();
+
     let cases = [
         (
             (missing.clone(), other_key.clone()),
@@ -331,6 +340,7 @@ async fn unusable_files_are_named() {
         ((good.clone(), good.clone()), "contains no private key"),
         ((authority.path("own.key"), good), "contains no certificate"),
     ];
+
     let nobody = Endpoint::new("localhost", 1);
     for (files, words) in cases {
         let security = security(
@@ -346,6 +356,7 @@ async fn unusable_files_are_named() {
             text.contains(words) && text.contains("kafka.brokers_security.tls."),
             "{words}: {text}"
         );
+
         assert_eq!(security.problems().len(), 1, "{:?}", security.problems());
     }
 }
@@ -378,6 +389,7 @@ async fn serve_plain_authentication(
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_i16(if accepted { 0 } else { 58 });
+
     // No message, an empty answer.
     body.put_slice(&[0, 1]);
     body.put_i64(session_ms);
@@ -419,6 +431,7 @@ async fn connection_logs_in_again_before_its_session_ends() {
         }
     })
     .await;
+
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("password"), "right\n").unwrap();
     let connection = open(
@@ -428,6 +441,7 @@ async fn connection_logs_in_again_before_its_session_ends() {
     .await
     .unwrap();
     let deadline = clock::now() + PATIENCE;
+
     while logins.load(Ordering::Relaxed) < 3 {
         let (first, second) = tokio::join!(connection.ping(PATIENCE), connection.ping(PATIENCE));
         assert!(first.is_ok() && second.is_ok(), "{first:?} {second:?}");
@@ -437,6 +451,7 @@ async fn connection_logs_in_again_before_its_session_ends() {
             logins.load(Ordering::Relaxed)
         );
     }
+
     assert_eq!(connection.closed_already(), None);
 }
 
@@ -455,6 +470,7 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
         }
     })
     .await;
+
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("password");
     std::fs::write(&file, "old secret").unwrap();
@@ -467,6 +483,7 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
             "{text}"
         );
     }
+
     assert!(
         attempts.load(Ordering::Relaxed) <= 2,
         "{attempts:?} attempts could lock the account"
@@ -477,6 +494,7 @@ async fn refused_password_pauses_logins_until_its_file_changes() {
         assert!(clock::now() < deadline, "{error}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     assert_eq!(security.problems(), Vec::<String>::new());
 }
 
@@ -499,5 +517,6 @@ async fn refused_renewal_is_not_reported_as_closed_connection() {
         end.reason,
         CloseReason::LoginFailed(LoginFailure::CredentialsRefused)
     );
+
     assert_eq!(security.problems().len(), 1);
 }

@@ -68,6 +68,7 @@ async fn two_answers_in_one_packet_reach_their_callers() {
         peer.hang().await;
     })
     .await;
+
     let connection = open(&broker).await;
     let (first, second) = tokio::join!(connection.log_dirs(LONG), connection.log_dirs(LONG));
     assert_eq!(first.unwrap().throttled_for, None);
@@ -97,6 +98,7 @@ async fn answer_to_another_request_closes_the_connection() {
         ),
         "{error}"
     );
+
     assert_eq!(error.sent(), Sent::Maybe);
     assert!(matches!(
         connection.closed().await.reason,
@@ -146,6 +148,7 @@ async fn reset_during_an_answer_is_reported_at_once() {
     .await;
     let connection = open(&broker).await;
     let error = connection.log_dirs(LONG).await.unwrap_err();
+
     assert!(
         matches!(
             error,
@@ -157,6 +160,7 @@ async fn reset_during_an_answer_is_reported_at_once() {
         ),
         "{error}"
     );
+
     assert_eq!(connection.closed().await.reason, CloseReason::Reset);
     let after = connection.log_dirs(LONG).await.unwrap_err();
     assert!(
@@ -192,6 +196,7 @@ async fn late_answer_is_not_taken_for_that_of_the_next_request() {
         matches!(error, WireError::Unanswered { within: SHORT, .. }),
         "{error}"
     );
+
     assert_eq!(connection.log_dirs(LONG).await.unwrap().body, vec![]);
 }
 
@@ -209,6 +214,7 @@ async fn request_behind_a_blocked_one_is_not_sent() {
     let first = connection.commits(&large, SHORT).await.unwrap_err();
     assert!(matches!(first, WireError::Unanswered { .. }), "{first}");
     let second = connection.log_dirs(SHORT).await.unwrap_err();
+
     assert!(
         matches!(
             second,
@@ -219,6 +225,7 @@ async fn request_behind_a_blocked_one_is_not_sent() {
         ),
         "{second}"
     );
+
     assert_eq!(second.sent(), Sent::No);
 }
 
@@ -236,6 +243,7 @@ async fn closed_port_is_reported_as_refused() {
             tokio::task::yield_now().await;
         }
     };
+
     tokio::time::timeout(LONG, closed).await.unwrap();
     let error = Connection::open(&endpoint, &Options::new(Rights::ReadOnly))
         .await
@@ -247,6 +255,7 @@ async fn closed_port_is_reported_as_refused() {
             why: Obstacle::Refused
         }
     );
+
     assert_eq!(error.sent(), Sent::No);
 }
 
@@ -310,6 +319,7 @@ async fn api_versions_request_falls_back_to_version_0() {
         peer.hang().await;
     })
     .await;
+
     let connection = open(&broker).await;
     assert_eq!(connection.features().agreed(Api::Metadata), Some(12));
     let error = connection.log_dirs(LONG).await.unwrap_err();
@@ -333,6 +343,7 @@ async fn request_without_common_version_is_unsupported() {
         peer.hang().await;
     })
     .await;
+
     let error = open(&broker)
         .await
         .topology(TopicFilter::All, LONG)
@@ -375,6 +386,7 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
             .await
             .unwrap_err(),
     ];
+
     let body = kafka_protocol::messages::ApiVersionsRequest::default();
     for api in [
         Api::Produce,
@@ -389,6 +401,7 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
                 .unwrap_err(),
         );
     }
+
     let changing = Api::iter()
         .filter(|api| api.touch() == super::Touch::Changes)
         .count();
@@ -400,6 +413,7 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
     for error in refused {
         assert!(matches!(error, WireError::ReadOnly { .. }), "{error}");
     }
+
     assert_eq!(connection.closed_already(), None);
 }
 
@@ -414,6 +428,7 @@ async fn missing_permission_is_reported_as_denied() {
         peer.hang().await;
     })
     .await;
+
     let connection = open(&broker).await;
     let denied = connection.log_dirs(LONG).await.unwrap_err();
     assert!(
@@ -426,6 +441,7 @@ async fn missing_permission_is_reported_as_denied() {
         ),
         "{denied}"
     );
+
     let refused = connection.log_dirs(LONG).await.unwrap_err();
     assert!(
         matches!(
@@ -463,6 +479,7 @@ async fn dropped_connection_closes_the_socket() {
         }
     })
     .await;
+
     let connection = open(&broker).await;
     let end = connection.closed();
     drop(connection);

@@ -52,6 +52,7 @@ pub(super) fn connector(
                     path.display()
                 ))
             })?;
+
         let name = path.display().to_string();
         let each = certificates
             .iter()
@@ -59,6 +60,7 @@ pub(super) fn connector(
         expiry.extend(each.min_by_key(|expiry| expiry.wall_ms));
         Ok(certificates)
     };
+
     let trusted = match &tls.ca {
         Some(path) => certificates("tls.ca", path)?,
         None => rustls_native_certs::load_native_certs().certs,
@@ -76,12 +78,14 @@ pub(super) fn connector(
             ),
         }));
     }
+
     let failed = |error: Error| {
         LoginError::new(
             LoginFailure::TlsFailed,
             format!("TLS cannot be used: {error}"),
         )
     };
+
     // Name the provider. The automatic choice fails if another part of the program links a second
     // one.
     let provider = Arc::new(ring::default_provider());
@@ -94,6 +98,7 @@ pub(super) fn connector(
                     format!("TLS cannot be used: {error}"),
                 )
             })?;
+
     let verifier = ListenerVerifier {
         webpki,
         trusted,
@@ -104,6 +109,7 @@ pub(super) fn connector(
         .map_err(failed)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
+
     let config = match &tls.certificate {
         None => config.with_no_client_auth(),
         Some((certificate, key)) => {
@@ -121,6 +127,7 @@ pub(super) fn connector(
             })?
         }
     };
+
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
@@ -175,6 +182,7 @@ pub(super) async fn connect(
         );
         return Ok(Err(LoginError::new(LoginFailure::WrongHostName, text)));
     };
+
     match connector.connect(name, stream).await {
         Ok(stream) => {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -243,6 +251,7 @@ pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
             certificate.display()
         ),
     };
+
     LoginError::new(LoginFailure::ClientCertificateRefused, text)
 }
 
@@ -288,6 +297,7 @@ fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginEr
             format!("the TLS connection failed ({other}): read the log of the broker"),
         ),
     };
+
     LoginError::new(failure, text)
 }
 
@@ -350,6 +360,7 @@ fn explain_certificate(
             format!("the listener's certificate is not usable ({other}): issue it again"),
         ),
     };
+
     LoginError::new(failure, text)
 }
 
@@ -401,6 +412,7 @@ impl ServerCertVerifier for ListenerVerifier {
                 HostNameCheck::Off => Ok(ServerCertVerified::assertion()),
             };
         }
+
         match self.webpki.verify_server_cert(
             end_entity,
             intermediates,

@@ -101,6 +101,7 @@ pub(super) async fn fetch(
              {SECTION}.oauth.token_url"
         ))
     };
+
     let client = client(options).await?;
     let secret = String::from_utf8_lossy(secret);
     let encode = |text: &str| match options.client_encoding {
@@ -113,6 +114,7 @@ pub(super) async fn fetch(
         .header("content-type", "application/x-www-form-urlencoded")
         .header("accept", "application/json")
         .body(form(options));
+
     let asked_at = clock::now();
     let response = request.send().await.map_err(unreachable)?;
     let status = response.status();
@@ -122,6 +124,7 @@ pub(super) async fn fetch(
     if !status.is_success() {
         return Err(refusal(sasl, options, status, &body));
     }
+
     let answer: TokenAnswer = serde_json::from_slice(&body).map_err(|_error| {
         soon(format!(
             "{} returned no token: correct {SECTION}.oauth.token_url",
@@ -131,6 +134,7 @@ pub(super) async fn fetch(
     let lifetime = answer
         .expires_in
         .map_or(LIFETIME_DEFAULT, Duration::from_secs);
+
     // The limit prevents an overflow.
     let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
     Ok(Token {
@@ -176,6 +180,7 @@ async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
             )
         }
     };
+
     builder.build().map_err(|error| {
         unusable(format!(
             "no HTTP client can be built ({})",
@@ -201,6 +206,7 @@ fn refusal(
         || status.as_u16().to_string(),
         |code| format!("{}, {code}", status.as_u16()),
     );
+
     let url = &options.url;
     if status.is_server_error()
         || status == StatusCode::TOO_MANY_REQUESTS
@@ -212,6 +218,7 @@ fn refusal(
             retry_after: None,
         };
     }
+
     let text = format!(
         "the identity provider at {url} refuses the client {:?} ({reason}): correct \
          {SECTION}.sasl.user, the secret in {}, {SECTION}.oauth.scope or \

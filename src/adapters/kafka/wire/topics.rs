@@ -41,6 +41,7 @@ impl Connection {
             let Some(position) = cursor.take() else {
                 return Ok(result);
             };
+
             let remaining = within.saturating_sub(result.asked_at.elapsed());
             let page = result.add_times(
                 self.eligibility_page(names, Some(&position), remaining)
@@ -52,6 +53,7 @@ impl Connection {
                 break;
             }
         }
+
         let what = Malformed {
             what: "DescribeTopicPartitions returns pages without end",
             left_bytes: 0,
@@ -83,6 +85,7 @@ impl Connection {
             )
             .with_response_partition_limit(PARTITIONS_PER_PAGE)
             .with_cursor(cursor.map(to_cursor));
+
         self.call(Api::DescribeTopicPartitions, &request, decode, within)
             .await
     }
@@ -102,6 +105,7 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Topic
         reader.tags()?;
         Some(next)
     };
+
     reader.tags()?;
     Ok(Decoded::of(throttle_ms, TopicsPage { topics, next }))
 }
@@ -134,6 +138,7 @@ fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
     let _last_known_elr = reader.nullable_node_ids()?;
     let offline = reader.node_ids()?;
     reader.tags()?;
+
     Ok(PartitionView {
         index,
         error,

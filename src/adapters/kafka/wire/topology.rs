@@ -144,6 +144,7 @@ fn read(reader: &mut Reader) -> Result<(i32, Topology, Vec<Allowed>), Malformed>
     let throttle_ms = reader.i32()?;
     let brokers = reader.array(11, broker)?;
     let cluster_id = reader.nullable_string()?;
+
     // In KRaft mode, the controller ID in this answer is a random broker.
     let _random_broker = reader.i32()?;
     let (topics, allowed) = reader.array(26, topic)?.into_iter().unzip();

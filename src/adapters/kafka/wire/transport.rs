@@ -60,6 +60,7 @@ pub(super) async fn dial(
     else {
         return Ok(Box::new(stream));
     };
+
     let opening = tls::connect(connector, security, peer, stream);
     match tokio::time::timeout_at(deadline.into(), opening).await {
         Ok(Ok(Ok(stream))) => Ok(Box::new(stream)),
@@ -86,6 +87,7 @@ async fn dial_tcp(peer: &Endpoint, within: Duration) -> Result<TcpStream, WireEr
         .await
         .map_err(|_elapsed| unreachable(Obstacle::ConnectTimedOut))?
         .map_err(|error| unreachable(obstacle(&error)))?;
+
     // Requests are small, and Nagle's algorithm would delay them. This would look like a slow
     // broker.
     stream

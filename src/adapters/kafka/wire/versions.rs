@@ -60,6 +60,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
             body: features,
         });
     }
+
     let mut throttle_ms = 0;
     let ranges = if version >= 3 {
         reader.array(7, |r| {
@@ -73,6 +74,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
             .map_err(|_negative| reader.malformed("an array length is negative"))?;
         reader.elements(count, 6, range)?
     };
+
     features.offered = ranges.into_iter().collect();
     if version >= 3 {
         throttle_ms = reader.i32()?;
@@ -89,6 +91,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
             Ok(())
         })?;
     }
+
     Ok(Decoded::of(throttle_ms, features))
 }
 

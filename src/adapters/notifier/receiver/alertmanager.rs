@@ -42,6 +42,7 @@ pub(super) async fn send(
         is_secret,
         ..Request::json(&url, &body, ADVICE)
     };
+
     http::send(request, ca).await.map(drop)
 }
 
@@ -57,6 +58,7 @@ fn alerts(message: Message<'_>) -> Json {
     let after = |wall_ms: u64, time: Duration| {
         wall_ms.saturating_add(u64::try_from(time.as_millis()).unwrap_or(0))
     };
+
     let closes = || {
         alert
             .ended_wall_ms
@@ -92,8 +94,10 @@ fn one(message: Message<'_>, level: AlertLevel, ends_wall_ms: u64) -> Json {
         "startsAt": rfc3339(notification.since_wall_ms),
         "endsAt": rfc3339(ends_wall_ms),
     });
+
     if let (Some(link), Some(alert)) = (message.link(), alert.as_object_mut()) {
         alert.insert("generatorURL".to_owned(), link.into());
     }
+
     alert
 }

@@ -43,10 +43,12 @@ pub(super) async fn send(
                     .map(|link| ("client_url".to_owned(), link.into())),
             );
         }
+
         http::send(Request::json(url, &event, ADVICE), ca)
             .await
             .map(drop)
     };
+
     match message.change {
         AlertUpdate::Closed => send("resolve", told).await,
         AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged => {

@@ -51,6 +51,7 @@ pub(super) async fn send_by_bot(
     } else {
         message.known.message_id.as_deref()
     };
+
     if let Some((channel_id, ts)) = existing.and_then(|id| id.split_once('/')) {
         match bot
             .call(
@@ -79,6 +80,7 @@ pub(super) async fn send_by_bot(
             answer => answer.check()?,
         }
     }
+
     let answer = bot
         .call(
             "chat.postMessage",
@@ -126,6 +128,7 @@ impl Answer {
         if self.ok {
             return Ok(());
         }
+
         let advice = match self.error.as_str() {
             "channel_not_found" | "not_in_channel" => {
                 "correct alerts.slack.channel, and invite the bot to this channel with /invite"
@@ -149,6 +152,7 @@ impl Answer {
             }
             _ => "see https://api.slack.com/methods/chat.postMessage",
         };
+
         Err(DeliveryError::Refused {
             host: "Slack".to_owned(),
             answer: shorten(&self.error, 100),
@@ -172,6 +176,7 @@ fn content<const N: usize>(message: &Message<'_>, fields: [(&str, &str); N]) -> 
     if !details.is_empty() && message.change != AlertUpdate::Closed {
         blocks.push(section(details.join("\n")));
     }
+
     blocks.push(json!({ "type": "context", "elements": [{ "type": "mrkdwn", "text": message.context(local_time) }] }));
     let text = format!("{symbol} {}", escape(&message.short_text()));
     let fields = fields

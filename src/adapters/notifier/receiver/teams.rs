@@ -38,12 +38,14 @@ fn content(message: &Message<'_>) -> Json {
     let mut body = vec![json!({
         "type": "TextBlock", "text": title, "weight": "Bolder", "size": "Medium", "color": color, "wrap": true,
     })];
+
     if message.change != AlertUpdate::Closed {
         let details = message.alert.notification.details.iter();
         body.extend(
             details.map(|detail| json!({ "type": "TextBlock", "text": detail, "wrap": true })),
         );
     }
+
     let context = message.context(utc);
     body.push(json!({ "type": "TextBlock", "text": context, "size": "Small", "isSubtle": true, "wrap": true }));
     json!({

@@ -38,6 +38,7 @@ pub(super) async fn send(
         is_secret: true,
         advice: ADVICE,
     };
+
     http::send(request, ca).await.map(drop)
 }
 
@@ -60,6 +61,7 @@ fn event(message: &Message<'_>) -> String {
         "since": rfc3339(notification.since_wall_ms),
         "ended": alert.ended_wall_ms.map(rfc3339),
     });
+
     json!({
         "specversion": "1.0",
         // A message that is sent again has the same ID.

@@ -71,6 +71,7 @@ impl Engine {
                 other => break other?,
             }
         };
+
         let open_files = || Ok((File::open(folder.join("db"))?, File::open(folder)?));
         let (data, folder) = open_files()
             .map_err(|error: io::Error| io_error("open the data file for syncing", &error))?;

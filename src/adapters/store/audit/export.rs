@@ -30,6 +30,7 @@ impl Export {
         if self.done {
             return Ok(None);
         }
+
         let mut block = Vec::new();
         if let Some(header) = &self.header {
             let line = header.to_line().map_err(|error| AuditError::Down {
@@ -38,6 +39,7 @@ impl Export {
             block.extend_from_slice(&line);
             block.push(b'\n');
         }
+
         let page = self
             .store
             .find(AuditQuery::range(self.head.next_index(), PageLimit::MAX))
@@ -46,12 +48,14 @@ impl Export {
             block.extend_from_slice(&to_line(link));
             block.push(b'\n');
         }
+
         if let Some(last) = page.links.last() {
             self.head = ChainHead {
                 index: last.index,
                 hash: last.hash,
             };
         }
+
         self.header = None;
         self.done = !page.more;
         Ok(Some(block))

@@ -88,6 +88,7 @@ impl Folder {
             }
             Err(error) => return Err(self.refused("read the folder", &error)),
         }
+
         let bytes = match fs::read(path.join("identity")) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -97,11 +98,13 @@ impl Folder {
             }
             Err(error) => return Err(self.refused("read the identity file", &error)),
         };
+
         let Some(found) = read_identity(&bytes) else {
             return Ok(FolderState::Unreadable(
                 "the identity file is damaged".to_owned(),
             ));
         };
+
         if found.format != FORMAT {
             return Err(OpenError::OtherVersion {
                 path,
@@ -109,6 +112,7 @@ impl Folder {
                 wanted: FORMAT,
             });
         }
+
         if found.node != owner.node.0 || found.cluster != owner.cluster.0 {
             let found = format!("node {} of cluster {}", found.node, found.cluster);
             let wanted = format!("node {} of cluster {}", owner.node.0, owner.cluster);
@@ -118,6 +122,7 @@ impl Folder {
                 wanted,
             });
         }
+
         Ok(FolderState::Valid)
     }
 
@@ -131,6 +136,7 @@ impl Folder {
             fs::create_dir(&new_store)?;
             write_synced(&new_store.join("identity"), &identity_bytes(identity))
         })();
+
         created.map_err(|error| self.refused("create the store", &error))?;
         let engine = Engine::open(&new_store).and_then(|engine| engine.sync());
         engine.map_err(|error| self.engine_refused(error))?;
@@ -177,6 +183,7 @@ impl Folder {
         if error.kind() == PermissionDenied {
             return OpenError::Denied { path, what };
         }
+
         if matches!(error.kind(), StorageFull | QuotaExceeded) {
             return OpenError::DiskFull {
                 path,
@@ -184,6 +191,7 @@ impl Folder {
                 wanted_bytes: RESERVE_BYTES,
             };
         }
+
         OpenError::Io {
             path,
             what,

@@ -52,6 +52,7 @@ impl History {
                 .ok()
                 .map(|(link, _)| link.hash)
         };
+
         match compare_heads(scan.head, expected, hash_at) {
             HeadComparison::Contains { .. } => {}
             comparison @ (HeadComparison::RecordsMissing { .. }
@@ -63,6 +64,7 @@ impl History {
                 return Err(EngineError::Damaged(problem));
             }
         }
+
         for keys in scan.orphans.chunks(1024) {
             let mut batch = Batch::default();
             keys.iter().for_each(|key| batch.remove(key.as_slice()));
@@ -70,6 +72,7 @@ impl History {
                 tree.apply_batch(batch)
             })?;
         }
+
         Ok(Self {
             engine,
             head: scan.head,
@@ -93,21 +96,25 @@ impl History {
                 self.require_same(link, head)?;
                 continue;
             }
+
             if head.next_index() < link.index {
                 return Err(HistoryError::Refused(AuditError::Gap {
                     head,
                     got: link.index,
                 }));
             }
+
             let next = head.extend(&link.bytes);
             if next.hash != link.hash {
                 return Err(HistoryError::Refused(AuditError::WrongHash {
                     at: link.index,
                 }));
             }
+
             writer.put(link, &keys.prefixes())?;
             head = next;
         }
+
         writer.write()?;
         self.head = head;
         Ok(head)
@@ -162,6 +169,7 @@ impl History {
             page_bytes = page_bytes.saturating_add(link.bytes.len());
             links.push(link);
         }
+
         Ok(RecordsPage { links, more })
     }
 }
@@ -191,6 +199,7 @@ impl BatchWriter<'_> {
         for prefix in prefixes {
             self.insert(layout::entry_key(prefix, link.index), &[])?;
         }
+
         first.map_or(Ok(()), |(number, piece)| {
             self.insert(layout::piece_key(link.index, number), piece)
         })
@@ -223,10 +232,12 @@ fn read(tree: &Tree, index: RecordIndex) -> sled::Result<ReadResult> {
     let Some(first) = tree.get(layout::piece_key(index, 0))? else {
         return Ok(None);
     };
+
     let incomplete = || Some(Err(format!("record {index} is incomplete")));
     let Some(total_bytes) = layout::value_length(&first) else {
         return Ok(incomplete());
     };
+
     let mut value = first.to_vec();
     for piece in 1..layout::piece_count(total_bytes) {
         let Some(bytes) = tree.get(layout::piece_key(index, piece))? else {
@@ -234,6 +245,7 @@ fn read(tree: &Tree, index: RecordIndex) -> sled::Result<ReadResult> {
         };
         value.extend_from_slice(&bytes);
     }
+
     Ok(Some(layout::read_value(index, &value).ok_or_else(|| {
         format!("record {index} cannot be decoded")
     })))
@@ -262,6 +274,7 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
             .for_each(|prefix| expected_entries.add(&layout::entry_key(prefix, link.index)));
         head = next;
     }
+
     let mut orphans = Vec::new();
     for pair in tree.range(layout::piece_key(head.next_index(), 0)..vec![layout::RECORD_TAG + 1]) {
         let (key, _) = pair?;
@@ -273,6 +286,7 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
             None => return Ok(Err("the store contains an unknown key".to_owned())),
         }
     }
+
     let mut actual_entries = IndexChecksum::default();
     let before = tree.range(..vec![layout::RECORD_TAG]);
     let after = tree.range(vec![layout::RECORD_TAG + 1]..);
@@ -284,12 +298,14 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
             None => return Ok(Err("the store contains an unknown key".to_owned())),
         }
     }
+
     if actual_entries != expected_entries {
         return Ok(Err(format!(
             "the indexes have {} entries that do not match the {} expected ones",
             actual_entries.count, expected_entries.count
         )));
     }
+
     Ok(Ok(Scan { head, orphans }))
 }
 
@@ -325,6 +341,7 @@ fn indexes(
     let with_prefix = |prefix: &[u8]| key_range(prefix, prefix, from, to);
     let between =
         |first: &[u8], last: &[u8]| key_range(first, last, RecordIndex(0), RecordIndex(u64::MAX));
+
     let keys = match query.filter {
         RecordFilter::All => {
             let all = from.0..=to.0;
@@ -349,9 +366,11 @@ fn indexes(
             &layout::wall_time_prefix(to_ms),
         ),
     };
+
     if keys.is_empty() {
         return Ok(Vec::new());
     }
+
     let pairs = tree.range(keys);
     let pairs: Box<dyn Iterator<Item = _>> = match query.order {
         SortOrder::OldestFirst => Box::new(pairs),
@@ -376,6 +395,7 @@ fn openings(
     let first = layout::incident_prefix(IncidentId(from.0));
     let mut end = layout::incident_prefix(IncidentId(to.0.saturating_add(1)));
     let mut found = Vec::new();
+
     // This jumps from one incident to the next, so it does not read all their entries.
     while found.len() < max {
         let Some((key, _)) = tree
@@ -391,5 +411,6 @@ fn openings(
         found.push(RecordIndex(incident.0));
         end = layout::incident_prefix(incident);
     }
+
     Ok(found)
 }

@@ -91,6 +91,7 @@ impl MentionedIds {
             | Origin::Isolation { broker, .. } => self.brokers.extend([*broker]),
             Origin::Undo { .. } | Origin::Change { .. } => {}
         }
+
         for step in &plan.steps {
             match &step.action {
                 Action::RemoveFromIsr { moves, .. }
@@ -109,12 +110,14 @@ impl MentionedIds {
                 Action::Change(_) => {}
             }
         }
+
         for choice in &plan.choices {
             // Include the candidates that were not chosen, so that `tanist why` can explain them.
             self.brokers
                 .extend(choice.candidates.iter().map(|candidate| candidate.broker));
             self.partitions.extend(choice.partitions.iter());
         }
+
         for order in &plan.undo {
             self.partitions.extend(order.partitions.iter());
         }
@@ -180,6 +183,7 @@ mod tests {
             new_replicas: vec![BrokerId(2), BrokerId(1), BrokerId(4)],
             new_leader: BrokerId(2),
         };
+
         let step = Step {
             number: 1,
             when: StepCondition::Immediately,
@@ -200,6 +204,7 @@ mod tests {
             left_in_isr: Vec::new(),
             choices: Vec::new(),
         };
+
         assert!(to_canonical_bytes(&plan).is_ok());
         let mut mentioned = MentionedIds::default();
         mentioned.add_plan(&plan);

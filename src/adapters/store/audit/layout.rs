@@ -162,6 +162,7 @@ pub(super) fn read_value(index: RecordIndex, value: &[u8]) -> Option<(ChainedRec
     if value_length(value)? != value.len() {
         return None;
     }
+
     let (hash, rest) = value.get(4..)?.split_first_chunk::<32>()?;
     let (entries, mut rest) = rest.split_first_chunk::<4>()?;
     let mut prefixes = Vec::new();
@@ -171,6 +172,7 @@ pub(super) fn read_value(index: RecordIndex, value: &[u8]) -> Option<(ChainedRec
         prefixes.push(prefix.to_vec());
         rest = tail;
     }
+
     Some((
         ChainedRecord {
             index,
@@ -212,6 +214,7 @@ mod tests {
             read_value(RecordIndex(3), &value),
             Some((link, keys().prefixes()))
         );
+
         assert!(
             (0..value.len()).all(|length| read_value(RecordIndex(3), &value[..length]).is_none())
         );
@@ -226,6 +229,7 @@ mod tests {
                 Some(RecordIndex(300))
             );
         }
+
         assert_eq!(entry_index(b"x12345678"), None);
         assert_eq!(entry_index(&entry_key(b"c1", RecordIndex(1))), None);
         assert_eq!(

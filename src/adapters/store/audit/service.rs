@@ -41,6 +41,7 @@ pub(super) fn run(mut service: Service, mut jobs: mpsc::Receiver<Job>) {
             break;
         }
     }
+
     let closed = service.closed.take();
     drop(service);
     if let Some(closed) = closed {
@@ -73,6 +74,7 @@ impl Service {
             .iter()
             .map(|record| u64::try_from(record.link.bytes.len()).unwrap_or(u64::MAX))
             .sum();
+
         // sled writes about twice the size of the records, and the index entries need space too.
         let needed_bytes = RESERVE_BYTES.saturating_add(bytes.saturating_mul(3));
         if let Err(SpaceShortage {
@@ -86,6 +88,7 @@ impl Service {
                 wanted_bytes,
             });
         }
+
         self.with(|history| history.append(records))
     }
 
@@ -130,6 +133,7 @@ impl Service {
             // After a failed sync, the page cache may show data that is not on the disk.
             return self.start_empty(why, expected);
         }
+
         drop(previous);
         self.use_opened(open(&self.folder, &self.identity, expected), false)
     }

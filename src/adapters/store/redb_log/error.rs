@@ -97,12 +97,14 @@ impl StoreError {
                 dir: dir.to_owned(),
             };
         }
+
         if matches!(error, redb::Error::PreviousIo) {
             return Self::Stopped;
         }
         if let redb::Error::Io(source) = error {
             return Self::io(doing, source);
         }
+
         // redb may add new errors. All other errors mean that the file is not as it was written.
         Self::damaged(dir, format!("{error} ({doing})"))
     }

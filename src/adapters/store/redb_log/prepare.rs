@@ -40,11 +40,13 @@ pub(super) fn init(
     write_first(dir, &database, owner, store_id, first)?;
     drop(database);
     WriteCounter::create(&unfinished(WRITE_COUNTER_FILE), store_id, INITIAL_WRITES)?;
+
     // Rename the database first. If the write counter file is then missing, the database shows that
     // it was never used.
     for name in [DATABASE_FILE, WRITE_COUNTER_FILE] {
         fs::rename(unfinished(name), dir.join(name)).map_err(failed)?;
     }
+
     File::open(dir)
         .and_then(|dir| dir.sync_all())
         .map_err(failed)
@@ -96,6 +98,7 @@ pub(super) fn refuse_unless_empty(dir: &Path) -> Result<(), StoreError> {
         }
         leftovers.push(path);
     }
+
     leftovers
         .into_iter()
         .try_for_each(|path| fs::remove_file(path).map_err(failed))
@@ -120,6 +123,7 @@ fn write_first(
             node_id: owner.node.0,
             store_id: Bytes::copy_from_slice(&store_id),
         };
+
         put(dir, &mut state, IDENTITY, &identity.encode_to_vec())?;
         put(
             dir,
@@ -133,6 +137,7 @@ fn write_first(
             SNAPSHOT,
             &snapshot_to_wire(first.snapshot.clone()).encode_to_vec(),
         )?;
+
         put(
             dir,
             &mut state,
@@ -144,9 +149,11 @@ fn write_first(
         for entry in &first.entries {
             put_entry(dir, &mut log, entry)?;
         }
+
         transaction
             .open_table(NOTES)
             .map_err(|e| failed(e.into()))?;
     }
+
     transaction.commit().map_err(|e| failed(e.into()))
 }

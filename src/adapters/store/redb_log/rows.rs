@@ -33,6 +33,7 @@ pub(super) fn write_persist(
             &stored_hard_state(hard_state).encode_to_vec(),
         )?;
     }
+
     if let Some(SnapshotWrite::Own(snapshot) | SnapshotWrite::Received(snapshot)) =
         &persist.snapshot
     {
@@ -43,6 +44,7 @@ pub(super) fn write_persist(
             &snapshot_to_wire(snapshot.clone()).encode_to_vec(),
         )?;
     }
+
     if let Some(SnapshotWrite::Received(snapshot)) = &persist.snapshot {
         log.retain(|_, _| false).map_err(failed)?;
         let compacted_to = LogPosition {
@@ -56,6 +58,7 @@ pub(super) fn write_persist(
             &stored_position(compacted_to).encode_to_vec(),
         )?;
     }
+
     if let Some(first) = persist.entries.first() {
         log.retain_in(first.index.0.., |_, _| false)
             .map_err(failed)?;
@@ -63,6 +66,7 @@ pub(super) fn write_persist(
             put_entry(dir, log, entry)?;
         }
     }
+
     if let Some(cut) = persist.compact_up_to {
         // If the entry is missing, it was deleted earlier.
         let last_removed = match log.get(cut.0).map_err(failed)? {
@@ -74,6 +78,7 @@ pub(super) fn write_persist(
             index: cut,
             term: last_removed.term,
         };
+
         put(
             dir,
             state,
@@ -81,6 +86,7 @@ pub(super) fn write_persist(
             &stored_position(compacted_to).encode_to_vec(),
         )?;
     }
+
     Ok(())
 }
 
@@ -155,6 +161,7 @@ pub(super) fn read_entry(dir: &Path, index: u64, row: &[u8]) -> Result<LogEntry,
     if stored.index != index || kind == EntryKind::Unspecified {
         return Err(damaged("has a wrong index or kind"));
     }
+
     Ok(LogEntry {
         index: RaftIndex(index),
         term: Term(stored.term),

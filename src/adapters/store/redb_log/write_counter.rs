@@ -58,6 +58,7 @@ impl WriteCounter {
                 "the write counter file is missing",
             ));
         }
+
         let opened = OpenOptions::new().read(true).write(true).open(path);
         let file =
             opened.map_err(|source| StoreError::io("opening the write counter file", source))?;
@@ -72,6 +73,7 @@ impl WriteCounter {
                 highest = highest.max(read(&bytes, store_id));
             }
         }
+
         let count = highest.ok_or_else(|| {
             StoreError::damaged(dir, "both halves of the write counter file are unreadable")
         })?;
@@ -131,6 +133,7 @@ mod tests {
             .file
             .write_all_at(&[0xff; 4], SLOT_BYTES + 20)
             .unwrap();
+
         assert_eq!(WriteCounter::open(&path, dir.path(), [7; 16]).unwrap().1, 2);
         counter.file.write_all_at(&[0xff; 4], 20).unwrap();
         let error = WriteCounter::open(&path, dir.path(), [7; 16])

@@ -37,6 +37,7 @@ impl HistoryReader {
         let mut ids = self
             .opened_since(began, incidents_max.saturating_add(1))
             .await?;
+
         // An incident from before can have failed again in the period.
         let again = scan
             .entries
@@ -47,12 +48,14 @@ impl HistoryReader {
                 .filter(|entry| began <= entry.record.wall_ms)
                 .filter_map(|entry| entry.record.incident),
         );
+
         let mut incidents = Vec::new();
         for id in ids.iter().rev().take(incidents_max) {
             let records = self.incident_records(*id).await?;
             let records: Vec<&Record> = records.iter().map(|entry| &entry.record).collect();
             incidents.extend(IncidentReport::each_failure(&records, session_timeout));
         }
+
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
         incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
         let has_more = ids.len() > incidents_max || pages.len() > incidents_max;
@@ -65,6 +68,7 @@ impl HistoryReader {
             pages,
             has_more,
         };
+
         Ok(OperatorResponse::Incidents(Box::new(view)))
     }
 
@@ -89,6 +93,7 @@ impl HistoryReader {
                     ids.insert(IncidentId(opening.index.0));
                 }
             }
+
             match oldest
                 .and_then(|index| index.0.checked_sub(1))
                 .filter(|index| page.more && *index > 0)
@@ -123,6 +128,7 @@ impl HistoryReader {
             page.links
                 .extend(self.store.find(newest).await?.links.into_iter().rev());
         }
+
         Ok(page.links.into_iter().filter_map(decode_entry).collect())
     }
 }

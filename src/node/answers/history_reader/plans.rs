@@ -29,6 +29,7 @@ impl HistoryReader {
                 .and_then(|(_, decision)| decision.ruling);
             view.review = self.deciding_review(view.incident).await?;
         }
+
         for incident in incidents {
             let state = match &incident.state {
                 Some(IncidentState::WouldAct(_)) => PlanState::WouldAct,
@@ -40,6 +41,7 @@ impl HistoryReader {
                 newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)),
             );
         }
+
         Ok(active)
     }
 
@@ -91,6 +93,7 @@ impl HistoryReader {
         if found.is_empty() {
             found = self.find_past_plans(prefix).await?;
         }
+
         Ok(match (found.len(), found.pop()) {
             (_, None) => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
             (1, Some(view)) => OperatorResponse::Plan(Box::new(view)),
@@ -122,6 +125,7 @@ impl HistoryReader {
                 .filter(|plan| prefix.matches(&plan.digest));
             found.extend(plan.filter(|plan| found.iter().all(|known| known.digest != plan.digest)));
         }
+
         Ok(found)
     }
 }

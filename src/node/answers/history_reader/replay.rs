@@ -22,6 +22,7 @@ impl HistoryReader {
         for (policy, index) in policies {
             entries.extend(self.settings_record(policy, index).await?);
         }
+
         // A decision about thousands of partitions takes many milliseconds, which the probes must
         // not wait for.
         let question = question.clone();

@@ -43,11 +43,13 @@ impl HistoryReader {
         if to == RecordIndex(0) {
             return Ok(result);
         }
+
         for _ in 0..SCAN_PAGES_MAX {
             let page = self.store.find(query).await?;
             let Some(last) = page.links.last().map(|link| link.index) else {
                 break;
             };
+
             result.read_from = last;
             let oldest_ms = page
                 .links
@@ -55,6 +57,7 @@ impl HistoryReader {
                 .cloned()
                 .and_then(decode_entry)
                 .map(|entry| entry.record.wall_ms);
+
             // Searching for text is much faster than parsing up to 48 KiB of JSON.
             let matching = page.links.into_iter().filter(|link| {
                 std::str::from_utf8(&link.bytes)
@@ -66,11 +69,14 @@ impl HistoryReader {
                 ScanUntil::FirstRecord => false,
                 ScanUntil::WallMs(began) => oldest_ms < Some(began),
             };
+
             if !page.more || found {
                 break;
             }
+
             query.to = RecordIndex(last.0.saturating_sub(1));
         }
+
         Ok(result)
     }
 }

@@ -40,6 +40,7 @@ impl TestNode {
             store,
             heads_receiver,
         );
+
         let reader = HistoryReader {
             ledger: Some(started.handle.clone()),
             ..reader
@@ -105,6 +106,7 @@ async fn verification_names_the_nodes_that_were_not_compared() {
     let (status, text) = node.ask(RequestBody::AuditVerify).await;
     assert_eq!(status, ExitStatus::Yes, "{text}");
     let short = node.head.hash.short();
+
     for part in [
         "the audit log of n1 is complete and unchanged (5 records)\n".to_owned(),
         format!("the last checkpoint on disk: record 5, hash {short}\n"),
@@ -167,6 +169,7 @@ fn changed_and_missing_records_are_distinguished() {
         ChainCheck::Intact(_) => None,
         ChainCheck::Broken { at, tampering } => Some(verify::chain_fault(at, tampering)),
     };
+
     let mut changed = links();
     changed[2].bytes = b"{}".to_vec();
     let mut dropped = links();
@@ -178,6 +181,7 @@ fn changed_and_missing_records_are_distinguished() {
             index: RecordIndex(3)
         })
     );
+
     assert_eq!(
         fault(dropped),
         Some(tanist_model::operator::ChainFault::Missing {
@@ -217,6 +221,7 @@ fn decision(wall_ms: u64, verdict: DecidedAction) -> Record {
     if let DecidedAction::DoNothing(Inaction::Held(objections)) = &verdict {
         decision.ruling = Some(GuardRuling::Held(objections.clone()));
     }
+
     decision.verdict = verdict;
     Record {
         wall_ms,
@@ -255,6 +260,7 @@ async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
         .plans(Vec::new(), &[incident(IncidentState::WouldAct(PLAN))])
         .await
         .unwrap();
+
     assert_eq!(plans.len(), 1);
     let plan = &plans[0];
     assert_eq!(
@@ -296,10 +302,12 @@ async fn finished_plan_is_found_by_digest() {
         let digest = digest.parse().unwrap();
         async move { node.reader.plan(Vec::new(), &digest).await.unwrap() }
     };
+
     let answer = show("5e5e5e").await;
     let OperatorResponse::Plan(view) = answer else {
         panic!("{answer:?}")
     };
+
     assert_eq!((view.digest, &view.state), (PLAN, &PlanState::Finished));
 }
 
@@ -316,6 +324,7 @@ async fn partition_is_found_by_name_in_old_records() {
             question: "orders-7".parse().unwrap(),
         })
         .await;
+
     assert_eq!(status, ExitStatus::Yes, "{text}");
     assert!(
         text.starts_with("b2 would have become leader of orders-7 in inc-2 at "),
@@ -342,6 +351,7 @@ async fn question_about_old_time_shows_state_at_that_time() {
             question: "1970-01-02T00:00".parse().unwrap(),
         })
         .await;
+
     assert!(text.contains("olga had paused Tanist since"), "{text}");
     assert!(text.contains("UTC, no incident was open"), "{text}");
     assert!(text.contains("Tanist recorded nothing"), "{text}");
@@ -362,6 +372,7 @@ fn node_replacement_is_reported_at_every_stage() {
         };
         membership_problems(&members, &ids(&[1, 2, 4]))
     };
+
     assert_eq!(problems(&[1, 2, 4], &[]), Vec::<String>::new());
     assert!(
         matches!(&problems(&[], &[])[..], [alone] if alone.contains("have not admitted this node"))

@@ -29,6 +29,7 @@ impl HistoryReader {
                 (self.store.head().await?, vec![chain_fault(at, tampering)])
             }
         };
+
         for (source, other) in &other_heads {
             let Some(other) = *other else { continue };
             let stored_hash = self.store.get(other.index).await?.map(|link| link.hash);
@@ -47,6 +48,7 @@ impl HistoryReader {
                 }),
             }
         }
+
         let to_copy = |(source, head): (HeadSource, Option<ChainHead>)| HeadCopy {
             source,
             head: head.map(|head| (head.index, head.hash)),
@@ -89,12 +91,14 @@ impl HistoryReader {
         let Some(furthest) = furthest else {
             return Ok(());
         };
+
         let reached = async {
             while self.store.head().await?.index < furthest {
                 tokio::time::sleep(HEAD_POLL_INTERVAL).await;
             }
             Ok(())
         };
+
         // A timeout is not an error here, because the comparison reports the missing records.
         tokio::time::timeout(HEADS_REACHED_TIMEOUT, reached)
             .await

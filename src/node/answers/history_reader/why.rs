@@ -44,15 +44,18 @@ impl HistoryReader {
         if let Some(broker) = question.broker {
             incidents.extend(self.find_incidents(RecordFilter::Broker(broker)).await?);
         }
+
         if let Some(partition) = &question.partition {
             for id in self.find_partition_ids(partition, &found).await? {
                 incidents.extend(self.find_incidents(RecordFilter::Partition(id)).await?);
             }
         }
+
         for incident in incidents {
             self.read_records(&mut found, recent_records(RecordFilter::Incident(incident)))
                 .await?;
         }
+
         // If the question also names an incident, broker or partition, the time only limits the
         // answer.
         let only_moment = question.incident.is_none()
@@ -61,6 +64,7 @@ impl HistoryReader {
         if let Some(moment) = question.moment.filter(|_| only_moment) {
             read_from = self.read_around(moment, &mut found).await?;
         }
+
         let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
         Ok(OperatorResponse::Explained(render::why(
             question,
@@ -108,6 +112,7 @@ impl HistoryReader {
         let Some(at) = newest.and_then(|newest| render::moment_ms(moment, newest)) else {
             return Ok(ReadFrom::START);
         };
+
         // The records found so far belong to another time. Together with those around `moment` they
         // would look like one continuous history.
         let last = found.keys().next_back().copied().unwrap_or_default();
@@ -121,6 +126,7 @@ impl HistoryReader {
                     .map(|entry| (entry.index, entry.record)),
             );
         }
+
         let minute = RecordFilter::WallTime {
             from_ms: at,
             to_ms: at.saturating_add(render::MINUTE_MS).saturating_sub(1),
@@ -131,6 +137,7 @@ impl HistoryReader {
             from_ms: at.saturating_add(render::MINUTE_MS),
             to_ms: u64::MAX,
         };
+
         self.read_records(found, oldest_first(after, LATER_RECORDS_MAX))
             .await?;
         let before = RecordFilter::WallTime {
@@ -141,6 +148,7 @@ impl HistoryReader {
         let Some(oldest) = page.links.iter().map(|link| link.index).min() else {
             return Ok(ReadFrom::START);
         };
+
         found.extend(
             page.links
                 .into_iter()
@@ -155,6 +163,7 @@ impl HistoryReader {
                 ScanUntil::FirstRecord,
             )
             .await?;
+
         let open: BTreeSet<IncidentId> = scan
             .entries
             .iter()
@@ -165,6 +174,7 @@ impl HistoryReader {
                 .into_iter()
                 .map(|entry| (entry.index, entry.record)),
         );
+
         for incident in open
             .into_iter()
             .filter(|incident_id| is_open(*incident_id, at, found))
@@ -176,6 +186,7 @@ impl HistoryReader {
             };
             self.read_records(found, query).await?;
         }
+
         Ok(ReadFrom::from(Some(scan.read_from)))
     }
 
@@ -197,6 +208,7 @@ impl HistoryReader {
                 .await?;
             topics = topics_named(&name.topic, scan.entries.iter().map(|entry| &entry.record));
         }
+
         Ok(topics
             .into_iter()
             .map(|topic| PartitionId {

@@ -43,6 +43,7 @@ fn history(name: &str, last: u64) -> Vec<CommittedRecord> {
             record,
         }
     };
+
     (1..=last).map(kept).collect()
 }
 
@@ -73,6 +74,7 @@ impl TestNetwork {
             .append(stored.iter().map(append).collect())
             .await
             .unwrap();
+
         let (outbox, ledger) = SentFrames::with_handle();
         let (kept, updates) = mpsc::unbounded_channel();
         let (inbox, frames) = mpsc::channel(16);
@@ -83,6 +85,7 @@ impl TestNetwork {
             missing_records: 0,
             condition: StoreCondition::Intact,
         };
+
         let history = History::new(
             store.clone(),
             ledger,
@@ -93,6 +96,7 @@ impl TestNetwork {
             opened,
             committed,
         );
+
         tokio::spawn(history.run());
         (
             TestNode { store, kept },
@@ -222,6 +226,7 @@ async fn store_that_contradicts_raft_log_is_quarantined() {
     network
         .deliver(vec![first, second], repaired.reaches(end(&records)))
         .await;
+
     assert!(
         network
             .folder

@@ -60,6 +60,7 @@ fn run(
         opened,
         committed,
     );
+
     let task = tokio::spawn(history.run());
     Running {
         store,
@@ -132,6 +133,7 @@ async fn damaged_history_is_quarantined_refetched_and_reported() {
     damaged.append(records(0, 20)).await.unwrap();
     damaged.checkpoint().await.unwrap();
     damaged.close().await.unwrap();
+
     // The store now ends before the checkpoint.
     let opened = store(dirs[1].path(), 2, head).await;
     assert!(
@@ -159,6 +161,7 @@ async fn wrong_history_from_peer_is_quarantined_and_reported() {
         committed,
     )
     .await;
+
     tokio::time::timeout(TIMEOUT, two.rebuilt.recv())
         .await
         .expect("the quarantine was not reported");

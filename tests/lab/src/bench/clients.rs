@@ -153,6 +153,7 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
         let runs = arms
             .flat_map(|arm| faults.iter().map(|fault| (*arm, *fault)))
             .collect();
+
         for (arm, fault) in results.unmeasured(runs, |(arm, fault)| key(*arm, *fault, &environment))
         {
             match measure(arm, fault, &environment).await {
@@ -163,6 +164,7 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
             }
         }
     }
+
     args.common.write("clients", &results, section)
 }
 
@@ -186,6 +188,7 @@ async fn measure(
         consumed_partitions: 0,
         records_per_s: 100,
     };
+
     let mut crowd = JoinSet::new();
     if let (BrokerFault::CrowdedDisk, Some(address)) =
         (fault, cluster.broker_address(VICTIM, Listener::Clients))
@@ -194,6 +197,7 @@ async fn measure(
             drop(crowd.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(TOPIC, 0))))
         });
     }
+
     // The folder must outlive the processes that write to it.
     let folder = Folder::make(None, None)?;
     let trio = if arm == Arm::Tanist {
@@ -207,6 +211,7 @@ async fn measure(
         } else {
             Duration::ZERO
         };
+
     let load = start_load(options).await?;
     let wait = Wait::begin("the Java producer to write".to_owned(), WARM_UP_TIMEOUT);
     while java.stats(0)?.records < 200 || clock::now() < ready_at {
@@ -226,16 +231,19 @@ async fn measure(
         if let (BrokerFault::Clients, Some(trio)) = (fault, &trio) {
             trio.approve_pending().await?;
         }
+
         let stats = [load.stats(), java.stats(began_wall_ms)?];
         if stats.iter().any(|stats| stats.silent_for >= OUTAGE_MIN) {
             waited_at = clock::now();
         }
+
         // A slow broker stops no producer, and its ticket comes after a minute.
         let is_over = waited_at.elapsed() >= WORKS_AGAIN_AFTER && fault != BrokerFault::Slow;
         if is_over || environment.watch_time <= began.elapsed() {
             break stats;
         }
     };
+
     // Dropping librdkafka can hang while a broker does.
     std::thread::spawn(move || drop(load.stop()));
 
@@ -257,6 +265,7 @@ async fn measure(
         first_plan_ms,
         needed_approval,
     };
+
     if let Some(trio) = &trio {
         add_decisions(&mut measured, trio, began_wall_ms).await?;
         eprint!(
@@ -266,6 +275,7 @@ async fn measure(
                 .stdout
         );
     }
+
     Ok(measured)
 }
 
@@ -285,6 +295,7 @@ async fn start_cluster(
         ..ClusterOptions::default()
     })
     .await?;
+
     if fault == BrokerFault::KillLarge {
         cluster
             .create_topic(&TopicPlan::led_by(
@@ -295,6 +306,7 @@ async fn start_cluster(
             ))
             .await?;
     }
+
     let partitions = usize::try_from(PARTITIONS).unwrap_or_default();
     cluster
         .create_topic(&TopicPlan::spread(TOPIC, partitions, &cluster.brokers()))
@@ -319,6 +331,7 @@ async fn start_trio(
         "test {{broker}} = {} && kill -KILL {pid} && ss -K state established sport = :{port}",
         VICTIM.0
     );
+
     let options = environment
         .trio_options()
         .with_setting("isolate.command", &format!("{:?}", ["sh", "-c", &script]));
@@ -359,6 +372,7 @@ async fn add_decisions(
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -391,6 +405,7 @@ fn section(measurements: &[&Measurement]) -> String {
             ),
             None => "not measured".to_owned(),
         };
+
         let plan = of(Arm::Tanist).map(|run| {
             format!(
                 "{}{}",
@@ -402,6 +417,7 @@ fn section(measurements: &[&Measurement]) -> String {
                 }
             )
         });
+
         let findings = of(Arm::Tanist)
             .into_iter()
             .flat_map(|run| &run.findings)
@@ -412,6 +428,7 @@ fn section(measurements: &[&Measurement]) -> String {
                     format!("{kind} of {broker}")
                 }
             });
+
         let findings = findings.collect::<Vec<_>>().join(", ");
         table.add_row([
             fault.to_string(),
@@ -421,5 +438,6 @@ fn section(measurements: &[&Measurement]) -> String {
             findings,
         ]);
     }
+
     format!("{table}\n\n{}", page::describe_conditions(measurements))
 }

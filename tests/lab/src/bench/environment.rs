@@ -48,6 +48,7 @@ impl BenchEnvironment {
                 "cannot find {shown}: run `cargo build --release` or use --program PATH"
             )));
         }
+
         let build = build_type(&program);
         if build != "release" {
             eprintln!(
@@ -55,6 +56,7 @@ impl BenchEnvironment {
                 program.display()
             );
         }
+
         Ok(Self {
             program,
             kafka: args.kafka.clone(),
@@ -100,6 +102,7 @@ pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabEr
         })
         .await?;
     }
+
     Ok(load)
 }
 

@@ -141,6 +141,7 @@ pub(crate) fn kafka_baseline(partitions: i32) -> Option<Duration> {
             true,
         )
     };
+
     report::Spread::of(stored.values().filter(stock).map(|run| run.all_worst_ms))?
         .median
         .map(Duration::from_millis)
@@ -174,6 +175,7 @@ pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
                     warm_up(testbed, planned_run, &environment).await?
                 }
             };
+
             let measurement = planned_run.measure(&testbed, &environment).await?;
             eprintln!("{} of {total}: {measurement}", done + 1);
             results.append(measurement)?;
@@ -181,6 +183,7 @@ pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
             previous = Some(testbed);
         }
     }
+
     args.common.write("failover", &results, report::section)
 }
 
@@ -247,6 +250,7 @@ fn planned_runs(args: &FailoverArgs) -> Vec<PlannedRun> {
             }
         }
     }
+
     let mut runs: Vec<PlannedRun> = runs.into_iter().collect();
     runs.sort_by_key(|planned_run| {
         Sha256::digest(format!(
@@ -256,6 +260,7 @@ fn planned_runs(args: &FailoverArgs) -> Vec<PlannedRun> {
         ))
         .to_vec()
     });
+
     runs
 }
 
@@ -307,6 +312,7 @@ mod tests {
             .windows(2)
             .filter(|pair| pair[0].requirements() != pair[1].requirements())
             .count();
+
         let shared = order
             .chunks(share)
             .filter(|runs| {

@@ -47,6 +47,7 @@ pub async fn run(args: NodeArgs) -> Result<(), LabError> {
             results.append(measurement)?;
         }
     }
+
     args.common.write("node", &results, report::section)
 }
 

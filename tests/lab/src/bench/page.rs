@@ -56,6 +56,7 @@ pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String
             values.join(", ")
         }
     };
+
     let kafka = list(runs.iter().map(|run| run.kafka.clone()).collect());
     let cores = list(runs.iter().map(|run| run.cores.to_string()).collect());
     let builds = list(

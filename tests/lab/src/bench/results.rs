@@ -95,6 +95,7 @@ impl<F: Measurement> Results<F> {
         {
             fs::create_dir_all(folder).map_err(LabError::file("make", folder))?;
         }
+
         let stored = if path.exists() {
             fs::read_to_string(path).map_err(LabError::file("read", path))?
         } else {
@@ -106,6 +107,7 @@ impl<F: Measurement> Results<F> {
                 path.display()
             ))
         })?;
+
         let file = File::options()
             .create(true)
             .append(true)

@@ -28,6 +28,7 @@ impl ClientStats {
                 .saturating_sub(1);
             latencies.get(index).copied().unwrap_or_default()
         };
+
         let silent_for = gaps
             .last
             .values()
@@ -89,6 +90,7 @@ mod tests {
         for (partition, ago) in [(0, 7), (1, 10), (1, 1)] {
             gaps.record(partition, now - ms(ago));
         }
+
         let stats = ClientStats::new(latencies, gaps, now);
         assert_eq!(
             stats,
@@ -101,6 +103,7 @@ mod tests {
                 silent_for: ms(7)
             }
         );
+
         assert_eq!(
             ClientStats::new(Vec::new(), AckGaps::default(), now),
             ClientStats::default()

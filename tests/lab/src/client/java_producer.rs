@@ -28,6 +28,7 @@ impl JavaProducer {
             .iter()
             .map(ToString::to_string)
             .collect();
+
         let mut program: Vec<String> = ["java", "-Xmx200m"]
             .into_iter()
             .chain(JVM_OPTIONS)
@@ -40,6 +41,7 @@ impl JavaProducer {
             topic.to_owned(),
             partitions.to_string(),
         ]);
+
         Ok(Self {
             _process: cluster.spawner.spawn("the Java producer", &program, &log)?,
             log,
@@ -59,6 +61,7 @@ impl JavaProducer {
                 .split_once(' ')?;
             partition.parse().ok().zip(wall_ms.parse().ok())
         };
+
         let mut gaps = AckGaps::default();
         let mut records = 0;
         for (partition, wall_ms) in printed.split_inclusive('\n').filter_map(parse) {
@@ -72,6 +75,7 @@ impl JavaProducer {
                 records += 1;
             }
         }
+
         Ok(ClientStats {
             records,
             ..ClientStats::new(Vec::new(), gaps, now)

@@ -40,11 +40,13 @@ impl LeaderMap {
                     .insert(broker.id, SocketAddr::new(ip, broker.endpoint.port));
             }
         }
+
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             // Kafka reports no epoch for a partition without a leader. Keep the last known leader.
             let Some(epoch) = partition.leader_epoch else {
                 continue;
             };
+
             let known = self.leaders.get(&partition.index);
             if known.is_none_or(|known| known.epoch < epoch) {
                 self.leaders.insert(
@@ -56,6 +58,7 @@ impl LeaderMap {
                 );
             }
         }
+
         before != *self
     }
 }
@@ -83,6 +86,7 @@ pub(super) fn watch_leaders(
             updates.clone(),
         ));
     }
+
     (map, tasks)
 }
 
@@ -113,6 +117,7 @@ async fn poll_broker(
             updates.send_if_modified(|map| map.update(&answer.body));
             open = Some(connection);
         }
+
         time::sleep(every).await;
     }
 }

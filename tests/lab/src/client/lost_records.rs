@@ -63,6 +63,7 @@ pub async fn final_read(
                 answer: format!("partition {} has no leader", partition.index),
             });
         };
+
         let replica_log = read_replica(cluster, &view, partition.index, leader).await?;
         read += replica_log.ids.len();
         let missing: Vec<(u64, RecordLocation)> = acknowledged
@@ -72,11 +73,14 @@ pub async fn final_read(
             })
             .map(|(id, location)| (*id, *location))
             .collect();
+
         if !missing.is_empty() {
             replica_report.extend(describe_replicas(cluster, &view, partition, &missing).await);
         }
+
         lost.extend(missing.into_iter().map(|(id, _)| id));
     }
+
     lost.sort_unstable();
     Ok(FinalRead {
         read,
@@ -106,9 +110,11 @@ impl fmt::Display for ReplicaLog {
             "log start {log_start:?}, high watermark {high_watermark:?}, {} ids",
             ids.len()
         )?;
+
         for (base, next, epoch) in batches.iter().take(BATCHES_SHOWN) {
             write!(f, "; {base}..{next} of epoch {epoch}")?;
         }
+
         let mut expected = 0;
         for (base, next, epoch) in batches {
             if *base != expected {
@@ -116,6 +122,7 @@ impl fmt::Display for ReplicaLog {
             }
             expected = *next;
         }
+
         Ok(())
     }
 }
@@ -144,6 +151,7 @@ async fn describe_replicas(
         };
         lines.push(format!("{name} on b{replica}: {state}"));
     }
+
     lines
 }
 
@@ -189,6 +197,7 @@ async fn read_to_end(
             bytes_max: FETCH_BYTES,
             wait: Duration::ZERO,
         };
+
         let fetched = connection
             .fetch(&from, FETCH_TIMEOUT)
             .await
@@ -197,6 +206,7 @@ async fn read_to_end(
         if let Some(error) = fetched.error {
             return Err(format!("{error:?}"));
         }
+
         let end = fetched.high_watermark.ok_or("no high watermark")?;
         replica_log.log_start = fetched.log_start;
         replica_log.high_watermark = Some(end);
@@ -208,6 +218,7 @@ async fn read_to_end(
                 Err(format!("nothing at offset {offset} of {end}"))
             };
         };
+
         for batch in &fetched.batches {
             replica_log
                 .batches
@@ -222,6 +233,7 @@ async fn read_to_end(
                 }
             }
         }
+
         offset = next;
     }
 }

@@ -120,6 +120,7 @@ impl Probe {
         };
         let workers = self.partitions.len().min(WORKERS_MAX);
         let mut running = JoinSet::new();
+
         for worker in 0..workers {
             let share = self.partitions.iter().skip(worker).step_by(workers);
             let worker = ProbeWorker {
@@ -131,6 +132,7 @@ impl Probe {
             };
             running.spawn(worker.run());
         }
+
         let never: BTreeMap<i32, Option<Duration>> = self
             .partitions
             .iter()
@@ -140,6 +142,7 @@ impl Probe {
             recovered_after: never.clone(),
             watched: time_limit,
         });
+
         while let Some(worker) = running.join_next().await {
             // If a worker panics, its partitions count as never recovered.
             for ((partition, turn), after) in worker.unwrap_or_default() {
@@ -148,6 +151,7 @@ impl Probe {
                 }
             }
         }
+
         recoveries
     }
 }
@@ -202,6 +206,7 @@ impl ProbeWorker {
             for partition in &result.partitions {
                 self.in_flight.remove(partition);
             }
+
             for (partition, after) in result.recovered {
                 let Some(turn) = self.pending.remove(&partition) else {
                     continue;
@@ -211,8 +216,10 @@ impl ProbeWorker {
                     self.pending.insert(partition, turn + 1);
                 }
             }
+
             self.idle.extend(result.connection);
         }
+
         recovered
     }
 
@@ -230,6 +237,7 @@ impl ProbeWorker {
                 led.entry((address, *turn)).or_default().push(*partition);
             }
         }
+
         drop(leaders);
         for ((address, turn), partitions) in led {
             let Some(acks) = self.acks_sequence.get(turn) else {
@@ -274,6 +282,7 @@ impl ProbeContext {
         if recovered.len() < partitions.len() {
             time::sleep(POLL_INTERVAL).await;
         }
+
         AttemptResult {
             partitions,
             recovered,
@@ -298,6 +307,7 @@ impl ProbeContext {
                 Bytes::from_static(b"probe"),
             )
         };
+
         let records: Vec<_> = partitions.iter().map(named).collect();
         let answer = connection
             .produce(&records, acks, ANSWER_TIMEOUT)
@@ -310,6 +320,7 @@ impl ProbeContext {
             .filter(|result| result.offset.is_ok())
             .map(|result| (result.partition.partition, after))
             .collect();
+
         Some((recovered, connection))
     }
 }

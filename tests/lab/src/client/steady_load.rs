@@ -133,6 +133,7 @@ impl SteadyLoad {
                 .add_partition_offset(&options.topic, partition, Offset::Beginning)
                 .map_err(failed)?;
         }
+
         consumer.assign(&assignment).map_err(failed)?;
         let (produced_out, produced) = mpsc::channel();
         let (consumed_out, consumed) = mpsc::channel();
@@ -149,6 +150,7 @@ impl SteadyLoad {
             // The receiver may be gone.
             let _result = produced_out.send(Deliveries { sent, ..deliveries });
         })?;
+
         spawn_thread("lab-consumer", move || {
             let _result = consumed_out.send(consume(&consumer, &stop_consumer));
         })?;
@@ -239,6 +241,7 @@ fn settings(options: &LoadOptions, own: &[(&str, &str)]) -> ClientConfig {
     config
         .set("bootstrap.servers", brokers.join(","))
         .set("client.id", "tanist-lab-steady");
+
     // The lab breaks connections all the time. Messages about them would hide the output of a test.
     config
         .set("log_level", "3")
@@ -246,6 +249,7 @@ fn settings(options: &LoadOptions, own: &[(&str, &str)]) -> ClientConfig {
     for (key, value) in own {
         config.set(*key, *value);
     }
+
     config
 }
 
@@ -265,18 +269,21 @@ fn produce(
             // Do not send a burst of records to make up for the time spent waiting.
             start = clock::now() - interval * u32::try_from(id).unwrap_or(u32::MAX);
         }
+
         let payload = id.to_string();
         let partition = i32::try_from(id % partitions).unwrap_or(0);
         let opaque = Box::new((id, clock::now()));
         let record = BaseRecord::<(), str, _>::with_opaque_to(&load.topic, opaque)
             .partition(partition)
             .payload(&payload);
+
         // If the queue is full, this record is never sent. The next one has a new ID.
         let _result = producer.send(record);
         id += 1;
         let due = start + interval * u32::try_from(id).unwrap_or(u32::MAX);
         producer.poll(Timeout::After(due.saturating_duration_since(clock::now())));
     }
+
     // Records that cannot be delivered in this time count as not acknowledged.
     let _result = producer.flush(Timeout::After(FLUSH_TIMEOUT));
     id
@@ -347,6 +354,7 @@ mod tests {
             consumed_partitions: 1,
             records_per_s: 20,
         };
+
         let deliveries = Arc::new(Mutex::new(Deliveries::default()));
         let producer: BaseProducer<DeliveryRecorder> = settings(&options, &PRODUCER_SETTINGS)
             .create_with_context(DeliveryRecorder(Arc::clone(&deliveries)))
@@ -357,12 +365,14 @@ mod tests {
             .payload("warm");
         producer.send(record).map_err(|(error, _)| error).unwrap();
         producer.flush(Timeout::After(FLUSH_TIMEOUT)).unwrap();
+
         // Fetch the metadata now, so that only batches are affected by the slow round trips.
         producer
             .client()
             .fetch_metadata(Some(TOPIC), FLUSH_TIMEOUT)
             .unwrap();
         *deliveries.lock().unwrap() = Deliveries::default();
+
         // Slow enough that the second batch is sent before the producer knows that the first one
         // was refused.
         mock.broker_round_trip_time(1, Duration::from_millis(300))
@@ -396,6 +406,7 @@ mod tests {
                 last_record_at = clock::now();
             }
         }
+
         ids
     }
 
@@ -422,6 +433,7 @@ mod tests {
             stop.store(true, Ordering::Relaxed);
             load.join().unwrap();
         });
+
         let acknowledged = acknowledged(&deliveries);
         assert!(acknowledged.len() >= 20, "{acknowledged:?}");
         let stored = read_ids(&options, &acknowledged);
@@ -445,6 +457,7 @@ mod tests {
             producer.send(record).map_err(|(error, _)| error).unwrap();
             producer.poll(Timeout::After(POLL_TIMEOUT));
         }
+
         producer.flush(Timeout::After(FLUSH_TIMEOUT)).unwrap();
         let acknowledged = acknowledged(&deliveries);
         assert_eq!(

@@ -32,6 +32,7 @@ pub(super) fn find_completed_plan(
         let Body::Outcome(outcome) = &entry.record.body else {
             return None;
         };
+
         let (decided_wall_ms, decision) =
             entries.iter().find_map(|other| match &other.record.body {
                 Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
@@ -77,6 +78,7 @@ pub(super) fn failover_lines(
     let decision = &completed.decision;
     let confirmed = Duration::from_millis(completed.decided_wall_ms.saturating_sub(*fault_wall_ms));
     let mut lines = Vec::new();
+
     if let Some(finding) = &decision.finding {
         let unreachable = || {
             finding
@@ -84,6 +86,7 @@ pub(super) fn failover_lines(
                 .values()
                 .filter(|vote| vote.ballot == Ballot::Unreachable)
         };
+
         // The last of these nodes lost its connection at this time before the decision.
         let last = unreachable()
             .map(|vote| vote.unchanged_for.saturating_add(vote.age))
@@ -94,11 +97,13 @@ pub(super) fn failover_lines(
         } else {
             "two of"
         };
+
         lines.push(timed(
             confirmed.saturating_sub(last),
             &format!("{nodes} three nodes lose their connection to {broker}"),
         ));
     }
+
     if let Some(plan) = &decision.plan {
         let (sent, action) = deciding_step(plan, &completed.outcome);
         let leaders = new_leaders(plan, *topic);
@@ -107,6 +112,7 @@ pub(super) fn failover_lines(
             &format!("decision: {action}; {leaders}"),
         ));
     }
+
     lines.push(match recovery.worst() {
         Some(after) => {
             let alone = kafka_alone
@@ -121,6 +127,7 @@ pub(super) fn failover_lines(
         }
         None => timed(recovery.watched, "some partitions still refuse writes"),
     });
+
     lines
 }
 
@@ -139,6 +146,7 @@ fn deciding_step(plan: &Plan, outcome: &Outcome) -> (Duration, String) {
         .steps
         .iter()
         .filter_map(|step| Some((at(FailoverStage::Sent(step.number))?, &step.action)));
+
     let moving = sent.min_by_key(|(after, _)| *after);
     let (after, action) = moving.map_or(
         (confirmed, "move the leaders".to_owned()),
@@ -150,6 +158,7 @@ fn deciding_step(plan: &Plan, outcome: &Outcome) -> (Duration, String) {
             (after, text)
         },
     );
+
     (
         Duration::from_micros(after.saturating_sub(confirmed)),
         action,
@@ -169,6 +178,7 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
             *leads.entry(chosen).or_default() += partitions;
         }
     }
+
     let mut text = String::new();
     for (broker, partitions) in leads {
         // Only the first number needs its noun.
@@ -182,6 +192,7 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
             if text.is_empty() { "" } else { ", " }
         ));
     }
+
     text
 }
 
@@ -220,6 +231,7 @@ mod tests {
             find_completed_plan(&entries, |origin| matches!(origin, Origin::Finding { .. }))
                 .unwrap();
         let partitions = &completed.decision.plan.as_ref().unwrap().choices[0].partitions;
+
         let observed = ObservedFailover {
             fault_wall_ms: completed.decided_wall_ms - 130,
             broker: BrokerId(1),
@@ -230,6 +242,7 @@ mod tests {
             },
             kafka_alone: Some(Duration::from_millis(8_900)),
         };
+
         let expected = [
             "     0.08 s  two of three nodes lose their connection to b1",
             "     0.13 s  decision: take b1 out of the ISR; b2 leads 1 partition, b3 leads 3",

@@ -66,6 +66,7 @@ impl DemoTestbed {
                 None
             }
         };
+
         let secured = TANIST_NODES.into_iter().filter(|_| args.secure);
         let logins = secured
             .map(|node| (node, Login::Sasl(SaslMechanism::ScramSha512)))
@@ -80,6 +81,7 @@ impl DemoTestbed {
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#'))
             .map(str::to_owned);
+
         let mut options = TrioOptions {
             program: program.to_owned(),
             settings: settings.collect(),
@@ -103,6 +105,7 @@ impl DemoTestbed {
                 "No language model reviews the plans (--llm off).".to_owned(),
             ),
         };
+
         let folder = cluster.folder().join("trio");
         let trio = Trio::start(&cluster, &folder, options).await?;
         let loads = BTreeMap::new();
@@ -116,9 +119,11 @@ impl DemoTestbed {
             killed_broker: None,
             cluster,
         };
+
         for (broker, topic) in [super::FIRST_FAILURE, super::SECOND_FAILURE] {
             testbed.start_load(broker, topic).await?;
         }
+
         testbed.trio.await_leader(STEP_TIMEOUT).await?;
         testbed.await_trio_ready().await?;
         println!(
@@ -134,6 +139,7 @@ impl DemoTestbed {
                  machine."
             );
         }
+
         println!("{model_text}");
         Ok(testbed)
     }
@@ -152,6 +158,7 @@ impl DemoTestbed {
             consumed_partitions: PARTITIONS,
             records_per_s: RECORDS_PER_S,
         })?;
+
         self.loads.insert(topic.to_owned(), load);
         Ok(())
     }
@@ -172,6 +179,7 @@ impl DemoTestbed {
         let completed = self
             .await_completed_plan(since, &format!("Tanist to act on {broker}"), ours)
             .await?;
+
         let observed = ObservedFailover {
             fault_wall_ms,
             broker,
@@ -183,6 +191,7 @@ impl DemoTestbed {
             recovery: &recovery,
             kafka_alone: kafka_baseline(PARTITIONS),
         };
+
         failover_lines(&completed, &observed)
             .iter()
             .for_each(|line| println!("{line}"));
@@ -208,6 +217,7 @@ impl DemoTestbed {
             "{}",
             timed(begun.elapsed(), &format!("{broker} accepts connections"))
         );
+
         self.cluster.await_in_sync(topic, STEP_TIMEOUT).await?;
         println!("{}", timed(begun.elapsed(), "all its replicas are in sync"));
         let ours = |origin: &Origin| matches!(origin, Origin::Failback { broker: back, .. } if *back == broker);
@@ -219,6 +229,7 @@ impl DemoTestbed {
             .iter()
             .filter(|partition| partition.leader == Some(broker.0))
             .count();
+
         println!(
             "{}",
             timed(
@@ -253,6 +264,7 @@ impl DemoTestbed {
                 println!("   Now broker {} is killed.", super::SECOND_FAILURE.0);
                 return Ok(());
             }
+
             wait.pause(POLL_INTERVAL, || self.trio.log_tails()).await?;
         }
     }
@@ -265,6 +277,7 @@ impl DemoTestbed {
         if self.model.is_none() {
             return Ok(());
         }
+
         println!(
             "   Tanist did not wait for the language model, whose answer usually takes up to 10 s."
         );
@@ -289,8 +302,10 @@ impl DemoTestbed {
                     ReviewAnswer::NoReview(_) => Err(missing_review(&lines.join(" "))),
                 };
             }
+
             time::sleep(POLL_INTERVAL * 5).await;
         }
+
         Err(missing_review(&format!(
             "Tanist recorded no review within {} s.",
             REVIEW_TIMEOUT.as_secs()
@@ -310,6 +325,7 @@ impl DemoTestbed {
             self.cluster.heal(&Fault::kill(broker))?;
             self.cluster.await_ready(broker).await?;
         }
+
         let loads = std::mem::take(&mut self.loads);
         let cluster = &self.cluster;
         let results = try_join_all(
@@ -321,6 +337,7 @@ impl DemoTestbed {
         let acknowledged: usize = results.iter().map(|(acknowledged, _)| acknowledged).sum();
         let lost: usize = results.iter().map(|(_, read)| read.lost.len()).sum();
         println!("   {lost} of {acknowledged} acknowledged records were lost.");
+
         if lost != 0 {
             let reports: Vec<String> = results
                 .into_iter()
@@ -331,6 +348,7 @@ impl DemoTestbed {
                 answer: reports.join("; "),
             });
         }
+
         let output = self.run_command(&["audit", "verify"]).await?;
         println!(
             "   `tanist audit verify`: {}",
@@ -356,6 +374,7 @@ impl DemoTestbed {
         if let Ok(address) = self.trio.http_address(self.running_node()) {
             println!("  open http://{address}/   see it in a browser");
         }
+
         println!("  tanist status            what is wrong now, and what happens next");
         println!(
             "  tanist why {:<14}how Tanist decided",
@@ -409,6 +428,7 @@ impl DemoTestbed {
                 Err(error) => format!("{error}\n"),
             };
         }
+
         last_seen.push_str(
             "(if the health score of the nodes is high, this machine is too busy for the demo)",
         );

@@ -52,6 +52,7 @@ pub(super) async fn find_active_controller(
                 return Ok(active);
             }
         }
+
         wait.pause(POLL_INTERVAL, || {
             "no controller reports that it is active".to_owned()
         })
@@ -84,6 +85,7 @@ pub(super) async fn activate(
         if wanted.matches(id) {
             return Ok(controller);
         }
+
         if restarts == RESTARTS_MAX {
             let answer = format!("other controllers have won {RESTARTS_MAX} elections");
             return Err(LabError::Kafka {
@@ -91,6 +93,7 @@ pub(super) async fn activate(
                 answer,
             });
         }
+
         restarts += 1;
         let node = BrokerId(id.0);
         let kill = Fault::kill(node);

@@ -83,6 +83,7 @@ impl BatchRunner {
             )
         };
         let names: TopicNames = batch.cells.iter().copied().map(name).collect();
+
         // The last batch may have changed the active controller.
         self.connect_to_active(None, active_controller::FIND_TIMEOUT)
             .await?;
@@ -96,9 +97,11 @@ impl BatchRunner {
             recorder,
             first_epochs: epochs,
         };
+
         for command in batch.script() {
             run.execute(command).await?;
         }
+
         let BatchRun {
             names, recorder, ..
         } = run;
@@ -141,6 +144,7 @@ impl BatchRunner {
                 .await
                 .map_err(failed)?;
         }
+
         self.cluster.await_all_brokers_listed(CREATE_TIMEOUT).await
     }
 }
@@ -182,6 +186,7 @@ impl BatchRun<'_> {
                 self.record_stage(stage, &brokers).await?
             }
         }
+
         Ok(())
     }
 
@@ -201,6 +206,7 @@ impl BatchRun<'_> {
                 settings: [("min.insync.replicas".to_owned(), topic.min_isr.to_string())].into(),
             });
         }
+
         let answer = self
             .runner
             .controller
@@ -210,6 +216,7 @@ impl BatchRun<'_> {
         if let Some(refused) = outcomes.iter().find(|outcome| outcome.error.is_some()) {
             return Err(failed(format!("{refused:?}")));
         }
+
         let wanted: Vec<String> = new_topics
             .iter()
             .map(|topic| topic.name.to_string())
@@ -221,6 +228,7 @@ impl BatchRun<'_> {
             }
             time::sleep(POLL_INTERVAL).await;
         }
+
         let reading = self.read_metadata_log().await?;
         self.recorder.set_baseline(&reading);
         Ok(())
@@ -244,6 +252,7 @@ impl BatchRun<'_> {
                 });
                 in_sync.then_some(())
             });
+
         futures::future::join_all(requests)
             .await
             .iter()
@@ -266,9 +275,11 @@ impl BatchRun<'_> {
                 led.entry(leader).or_default().push(name.clone());
             }
         }
+
         for (leader, names) in led {
             self.write_to(leader, names, value, acks).await?;
         }
+
         Ok(())
     }
 
@@ -294,6 +305,7 @@ impl BatchRun<'_> {
             .await
             .map_err(|error| failed(error_chain(&error)))?;
         let deadline = clock::now() + WRITE_TIMEOUT;
+
         loop {
             let record = |name: String| (TopicPartition::new(name, 0), value.clone());
             let records: Vec<(TopicPartition, Bytes)> = names.into_iter().map(record).collect();
@@ -309,6 +321,7 @@ impl BatchRun<'_> {
             if clock::now() >= deadline {
                 return Err(failed(format!("{refused:?}")));
             }
+
             names = refused
                 .into_iter()
                 .map(|result| result.partition.topic)
@@ -332,6 +345,7 @@ impl BatchRun<'_> {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -365,6 +379,7 @@ impl BatchRun<'_> {
             time::sleep(within).await;
             return Ok(DurationClass::from_span(within));
         }
+
         if *until == Condition::OtherControllerActive {
             // The log was read from a controller that is now dead or silent, so ask another one.
             self.runner
@@ -372,6 +387,7 @@ impl BatchRun<'_> {
                 .await?;
             return Ok(DurationClass::from_span(began.elapsed()));
         }
+
         loop {
             self.runner
                 .metadata_log
@@ -400,6 +416,7 @@ impl BatchRun<'_> {
             .names
             .values()
             .filter_map(|name| metadata_log.partition(name));
+
         match until {
             Condition::Fenced(broker) => matches!(
                 state(broker),
@@ -444,6 +461,7 @@ impl BatchRun<'_> {
             } = &*self.runner;
             probe::probe_cluster(cluster, controller, &self.names, asked, &mut reading).await;
         }
+
         self.recorder.add_reading(stage, &reading);
         Ok(())
     }
@@ -459,6 +477,7 @@ impl BatchRun<'_> {
             registrations: metadata_log.take_registration_changes(),
             ..Reading::default()
         };
+
         for (cell, name) in &self.names {
             let path = metadata_log.take_partition_changes(name);
             reading.cells.insert(
@@ -469,6 +488,7 @@ impl BatchRun<'_> {
                 },
             );
         }
+
         Ok(reading)
     }
 
@@ -476,6 +496,7 @@ impl BatchRun<'_> {
         let Ok(answer) = self.runner.controller.reassignments(CALL_TIMEOUT).await else {
             return;
         };
+
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
         for reassignment in answer.body {
             let cell = self

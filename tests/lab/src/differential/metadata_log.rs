@@ -54,6 +54,7 @@ impl MetadataLog {
         };
         let quorum = controller.quorum(CALL_TIMEOUT).await.map_err(failed)?.body;
         let high_watermark = quorum.high_watermark.unwrap_or_default();
+
         while self.next_offset < high_watermark {
             let from = FetchFrom {
                 cluster_id: None,
@@ -65,6 +66,7 @@ impl MetadataLog {
                 bytes_max: FETCH_BYTES,
                 wait: Duration::from_millis(100),
             };
+
             let fetched = controller
                 .fetch(&from, CALL_TIMEOUT)
                 .await
@@ -81,6 +83,7 @@ impl MetadataLog {
                     answer,
                 });
             }
+
             for batch in fetched.batches {
                 if !batch.control {
                     for value in batch.records.into_iter().filter_map(|record| record.value) {
@@ -94,6 +97,7 @@ impl MetadataLog {
                 self.last_leader_epoch = batch.leader_epoch;
             }
         }
+
         Ok(())
     }
 
@@ -203,6 +207,7 @@ impl MetadataLog {
         let Some(mut tracked) = self.partitions.get(&partition).cloned() else {
             return;
         };
+
         tracked.state.partition_epoch = tracked.state.partition_epoch.saturating_add(1);
         if let Some(leader) = change.leader {
             tracked.state.leader = leader;
@@ -217,6 +222,7 @@ impl MetadataLog {
         if let Some(replicas) = change.replicas {
             tracked.state.replicas = replicas;
         }
+
         tracked.adding = change.adding.unwrap_or(tracked.adding);
         tracked.removing = change.removing.unwrap_or(tracked.removing);
         self.update_partition(partition, tracked);
@@ -234,6 +240,7 @@ impl MetadataLog {
             })
             .map(|(id, tracked)| (*id, tracked.clone()))
             .collect();
+
         for (id, mut tracked) in cleared {
             tracked.state.elr.clear();
             self.update_partition(id, tracked);

@@ -84,6 +84,7 @@ pub(super) fn decode_record(value: Bytes) -> Result<MetadataRecord, Malformed> {
     if frame_version != 1 {
         return Err(reader.malformed("a metadata record has an unknown frame version"));
     }
+
     let kind = reader.uvarint()?;
     let version = reader.uvarint()?;
     let newest = match kind {
@@ -93,9 +94,11 @@ pub(super) fn decode_record(value: Bytes) -> Result<MetadataRecord, Malformed> {
         1 | 2 | 7 | 8 | 9 | 28 => 0,
         _ => return Ok(MetadataRecord::Other),
     };
+
     if newest < version {
         return Err(reader.malformed("a metadata record is newer than the lab supports"));
     }
+
     let record = decode_body(&mut reader, kind, version)?;
     reader.end()?;
     Ok(record)
@@ -136,6 +139,7 @@ fn decode_body(reader: &mut Reader, kind: u32, version: u32) -> Result<MetadataR
         },
         _ => return Err(reader.malformed("a metadata record has an unexpected type")),
     };
+
     reader.tags()?;
     Ok(record)
 }
@@ -145,6 +149,7 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
     if version >= 2 {
         let _is_migrating = reader.bool()?;
     }
+
     let _incarnation = reader.uuid()?;
     let epoch = BrokerEpoch(reader.i64()?);
     reader.array(7, |r| {
@@ -154,6 +159,7 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
         let _protocol = r.i16()?;
         r.tags()
     })?;
+
     reader.array(6, |r| {
         let _name = r.string()?;
         let _min = r.i16()?;
@@ -164,6 +170,7 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
     let fenced = reader.bool()?;
     let shutting_down = if version >= 1 { reader.bool()? } else { false };
     reader.tags()?;
+
     Ok(MetadataRecord::RegisterBroker {
         broker,
         epoch,
@@ -191,6 +198,7 @@ fn registration_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed>
         }
         Ok(())
     })?;
+
     Ok(MetadataRecord::BrokerRegistrationChange {
         broker,
         fenced,
@@ -214,6 +222,7 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
     if version >= 1 {
         reader.array(16, Reader::uuid)?;
     }
+
     let mut elr = Vec::new();
     reader.tagged(|tag, r| {
         if tag == 1 {
@@ -223,6 +232,7 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
     })?;
     let isr = isr.into_iter().collect();
     let elr = elr.into_iter().collect();
+
     let state = PartitionMetadata {
         leader,
         leader_epoch,
@@ -263,8 +273,10 @@ fn partition_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
             6 => change.elr = list(r)?,
             _ => {}
         }
+
         Ok(())
     })?;
+
     Ok(MetadataRecord::PartitionChange { partition, change })
 }
 

@@ -56,6 +56,7 @@ pub(super) async fn probe_cluster(
         acks_all,
         sample_metadata_lag(cluster, controller)
     );
+
     reading.metadata_lag = metadata_lag;
     time::sleep(REPLICATION_DELAY).await;
     let ends = ask_each(&brokers, |broker| query_log_ends(cluster, names, broker)).await;
@@ -80,6 +81,7 @@ pub(super) async fn probe_cluster(
                 .insert(broker, view);
         }
     }
+
     for (cell, ends) in by_cell(names, ends) {
         reading.cells.entry(cell).or_default().log_ends = ends;
     }
@@ -121,6 +123,7 @@ async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId)
         .iter()
         .map(|broker| BrokerId(broker.id))
         .collect();
+
     let topics: BTreeMap<&str, &TopicView> = answer
         .body
         .topics
@@ -135,6 +138,7 @@ async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId)
                 .map_or(Err(ReadError::TimedOut), partition_view),
         )
     });
+
     Ok((listed, answer.collect()))
 }
 
@@ -142,6 +146,7 @@ fn partition_view(topic: &&TopicView) -> Result<ReportedPartition, ReadError> {
     if let Some(error) = topic.error {
         return Err(ReadError::Kafka(error.to_string()));
     }
+
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
     let shown = |partition: &PartitionView| ReportedPartition {
         leader: partition.leader.map(BrokerId),
@@ -175,6 +180,7 @@ async fn produce_to(
         .produce_waiting(&records, acks, REPLICATION_TIMEOUT, PRODUCE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
+
     Ok(answer
         .body
         .into_iter()
@@ -192,6 +198,7 @@ async fn query_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId)
         .end_offsets(&wanted, ReplicaSide::OwnLog, ANSWER_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
+
     Ok(answer
         .body
         .into_iter()
@@ -219,6 +226,7 @@ fn by_cell<T: Clone>(
             cells.entry(*cell).or_default().insert(broker, answer);
         }
     }
+
     cells
 }
 
@@ -240,6 +248,7 @@ async fn sample_metadata_lag(
         let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else {
             continue;
         };
+
         let end = active_log_end(&answer.body);
         // In combined mode, a node is both voter and broker. The active controller is at the end of
         // the log.
@@ -257,6 +266,7 @@ async fn sample_metadata_lag(
             }
         }
     }
+
     best
 }
 

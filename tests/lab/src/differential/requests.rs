@@ -133,6 +133,7 @@ async fn fence(
         Ok(quorum) => quorum.body.high_watermark.unwrap_or_default(),
         Err(error) => return answer_name(Err(error)),
     };
+
     answer_name(
         controller
             .fence(broker.0, epoch, offset, CALL_TIMEOUT)

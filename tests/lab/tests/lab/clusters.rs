@@ -80,6 +80,7 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
             .map(drop)
         }
     };
+
     for fault in [
         "client-cut b1 from tanist2",
         "client-freeze b1 from tanist2",
@@ -97,6 +98,7 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
         ] {
             assert!(connect(listener).await.is_ok(), "{fault}: {listener}");
         }
+
         cluster.heal(&fault).unwrap();
         let deadline = clock::now() + Duration::from_secs(10);
         while connect(Listener::Tanist(NodeId(2))).await.is_err() {
@@ -120,6 +122,7 @@ async fn create(cluster: &Cluster, name: &str) -> TopicView {
             .all(|partition| partition.leader == Some(VICTIM.0)),
         "{topic:?}"
     );
+
     topic
 }
 
@@ -147,12 +150,14 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         records_per_s: 200,
     })
     .unwrap();
+
     let loaded = testbed.topic.name.clone();
     let deadline = clock::now() + Duration::from_secs(30);
     while steady.acknowledged_count() < 200 {
         assert!(clock::now() < deadline, "the load has not started");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     fault_hits_one_listener_only(&testbed.cluster).await;
 
     let kill = Fault::kill(VICTIM);
@@ -176,6 +181,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         recovery.recovered_after.values().all(Option::is_none),
         "Kafka must not recover by itself: {recovery:?}"
     );
+
     let action = clock::now();
     admin
         .reorder_and_elect(VICTIM, &testbed.topic)
@@ -186,6 +192,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         .probe()
         .first_success(Acks::All, action, Duration::from_secs(10))
         .await;
+
     check_recovery("client cut, acks=all after elect", &acks_all, 0.0..=3.0);
     testbed.recover(&cut, "stop").await;
 
@@ -201,6 +208,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
             admin.fence(VICTIM, epoch).await
         }
     );
+
     fenced.unwrap();
     check_recovery("stop, acks=all after fence at 1 s", &acks_all, 1.0..=4.0);
     testbed.cluster.heal(&stop).unwrap();
@@ -222,6 +230,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         report.worst_produce_gap(),
         report.worst_consume_gap()
     );
+
     let gap = report.worst_produce_gap();
     assert!(
         gap > Duration::from_secs(6),
@@ -236,6 +245,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         read.read,
         read.lost.len()
     );
+
     assert_eq!(
         read.lost,
         Vec::<u64>::new(),
@@ -261,6 +271,7 @@ async fn lost_records_are_detected(cluster: &Cluster, topic: &str, report: LoadR
             offset: None,
         },
     );
+
     let read = final_read(cluster, topic, &acknowledged).await.unwrap();
     assert_eq!(read.lost, [moved, u64::MAX]);
     let report_text = read.replica_report.join("\n");

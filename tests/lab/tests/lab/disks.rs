@@ -30,6 +30,7 @@ async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
         Err(LabError::Skipped(reason)) => return skip(name, &reason),
         started => started.unwrap(),
     };
+
     // Flush each record. Otherwise the page cache can hide a stalled device for up to half a
     // minute.
     let settings = vec![("flush.messages".to_owned(), "1".to_owned())];
@@ -56,6 +57,7 @@ async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
         assert!(at.elapsed() < SHOWS_WITHIN, "{fault} has no effect");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     println!(
         "{fault}: silent {:?} after the fault",
         at.elapsed().saturating_sub(silent)
@@ -68,6 +70,7 @@ async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
         again.worst().is_some(),
         "the broker must recover after {fault} has ended: {again:?}"
     );
+
     let folder = cluster.folder().to_owned();
     drop(cluster);
     assert!(!folder.exists(), "the cluster has not removed {folder:?}");

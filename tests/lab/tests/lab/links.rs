@@ -112,6 +112,7 @@ async fn data_and_fin_are_forwarded_in_both_directions() {
     server.write_all(b"back").await.unwrap();
     receives(&mut client, b"back").await;
     server.shutdown().await.unwrap();
+
     assert_eq!(
         timeout(SOON, client.read(&mut [0; 1]))
             .await
@@ -143,6 +144,7 @@ async fn fin_and_rst_are_forwarded_within_5_ms() {
             server.set_zero_linger().unwrap();
             &mut resets
         };
+
         let began = clock::now();
         drop(server);
         let end = timeout(SOON, client.read(&mut [0; 1]))
@@ -155,6 +157,7 @@ async fn fin_and_rst_are_forwarded_within_5_ms() {
             "FIN must stay FIN, and RST must stay RST: {end:?}"
         );
     }
+
     for (kind, mut times) in [("FIN", closes), ("RST", resets)] {
         times.sort();
         let median = times[times.len() / 2];
@@ -203,6 +206,7 @@ async fn frozen_link_holds_back_data_until_it_opens() {
         connection.is_err(),
         "a new connection must hang: {connection:?}"
     );
+
     link.set(|mode| mode.gate = Gate::Open);
     receives(&mut server, b"held").await;
     receives(&mut client, b"too").await;
@@ -223,6 +227,7 @@ async fn link_can_be_frozen_in_one_direction() {
         } else {
             (server, client)
         };
+
         sending.write_all(b"heard").await.unwrap();
         receives(&mut frozen, b"heard").await;
         frozen.write_all(b"lost").await.unwrap();
@@ -259,6 +264,7 @@ async fn link_refuses_connections_while_its_server_is_down() {
     let address = listener.local_addr().unwrap();
     drop(listener);
     drop(server);
+
     assert_eq!(
         timeout(SOON, client.read(&mut [0; 1]))
             .await
@@ -292,12 +298,14 @@ async fn delay_and_bandwidth_limit_slow_down_data() {
         mode.delay = Duration::ZERO;
         mode.limit_bytes_per_s = std::num::NonZeroU64::new(100_000);
     });
+
     let began = clock::now();
     let sending = tokio::spawn(async move {
         client.write_all(&[7; 60_000]).await.unwrap();
         client
     });
     receives(&mut server, &[7; 60_000]).await;
+
     // At 100 kB/s, 60 kB take 600 ms. The link pauses after each chunk of 16 KiB, so the last pause
     // does not count.
     assert!(

@@ -60,6 +60,7 @@ async fn check_slowdown(cluster: &Cluster, fault: &str, at_least: Duration) {
     println!("{fault}: two answers in {slow:?} instead of {healthy:?}");
     assert!(at_least <= slow, "{fault}: {slow:?}");
     let end = clock::now() + SOON;
+
     // Use new connections, because the old one may still be delayed.
     while at_least <= two_answers(&open(cluster, FAULTY).await).await {
         assert!(clock::now() < end, "{fault} does not heal");
@@ -113,6 +114,7 @@ async fn leader_without_followers_fails_acks_all(cluster: &Cluster, topic: &Topi
             .is_some(),
         "clients must reach the leader"
     );
+
     // Do not measure from the fault on, because followers may have fetched some records just before
     // it.
     let later = clock::now();
@@ -129,6 +131,7 @@ async fn leader_without_followers_fails_acks_all(cluster: &Cluster, topic: &Topi
         took.is_some(),
         "acks=all must succeed after {fault} has ended"
     );
+
     cluster.await_in_sync(&topic.name, SOON).await.unwrap();
 }
 
@@ -145,6 +148,7 @@ async fn broker_without_controllers_loses_leadership(cluster: &Cluster, topic: &
         assert!(at.elapsed() < SOON, "{fault} has no effect");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     println!("{fault}: led by others after {:?}", at.elapsed());
     cluster.heal(&fault).unwrap();
     cluster.await_in_sync(&topic.name, SOON).await.unwrap();

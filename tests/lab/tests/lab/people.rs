@@ -60,6 +60,7 @@ async fn up(dir: &str, arguments: &[&str]) -> (Child, Description) {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
+
     until("the cluster to start", || {
         assert!(up.try_wait().unwrap().is_none(), "tanist-lab up has exited");
         Description::read(Path::new(dir)).is_ok()
@@ -81,6 +82,7 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
         .iter()
         .map(|broker| broker.pid.unwrap())
         .collect();
+
     assert_eq!(pids.len(), 3);
 
     let created = lab(&[
@@ -92,6 +94,7 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
         "--leader",
         "b2",
     ]);
+
     assert!(created.status.success(), "{}", output_text(&created));
     let killed = lab(&["fault", dir, "kill b1"]);
     assert!(killed.status.success(), "{}", output_text(&killed));
@@ -105,6 +108,7 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
         "--duration",
         "50ms",
     ]);
+
     assert!(
         output_text(&temporary).contains("injected and healed: client-cut b2"),
         "{}",
@@ -117,6 +121,7 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
         "{}",
         output_text(&refused)
     );
+
     let simulated = lab(&["fault", dir, "disk-fail b2"]);
     assert!(
         output_text(&simulated).contains("only simulated clusters"),
@@ -128,6 +133,7 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
         Some(2),
         "an unknown fault is wrong usage"
     );
+
     assert!(output_text(&lab(&["status", dir])).contains("active faults: kill b1"));
     let healed = lab(&["heal", dir]);
     assert!(
@@ -166,6 +172,7 @@ async fn kafka_3_9_runs_until_the_down_command() {
         "--leader",
         "b1",
     ]);
+
     assert!(created.status.success(), "{}", output_text(&created));
     let listener = Listener::Tanist(NodeId(1)).to_string();
     let probe = Probe::new(
@@ -177,6 +184,7 @@ async fn kafka_3_9_runs_until_the_down_command() {
         "orders",
         3,
     );
+
     let recovery = probe
         .first_success(Acks::All, clock::now(), Duration::from_secs(20))
         .await;

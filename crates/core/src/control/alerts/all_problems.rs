@@ -44,6 +44,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         minority,
         ..
     } = situation;
+
     let mut problems = Vec::new();
     let mut unexplained = Vec::new();
     let mut affected: BTreeMap<IncidentId, Vec<&UnhealthyPartition>> = BTreeMap::new();
@@ -57,6 +58,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             None => unexplained.push(partition),
         }
     }
+
     let offline = || {
         unhealthy
             .iter()
@@ -66,6 +68,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();
+
     let connections = connection_problem(situation);
     let mut outages: Outages<'_> = BTreeMap::new();
     for (id, incident) in &state.incidents {
@@ -76,6 +79,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
                 .push((*id, incident));
         }
     }
+
     for (alert, incidents) in &outages {
         let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
         // The alerts about logins and new connections say what to do.
@@ -88,9 +92,11 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
                     _ => false,
                 })
         };
+
         if affected.is_empty() && incidents.iter().all(is_explained) {
             continue;
         }
+
         problems.push(outage_problem(
             situation,
             *alert,
@@ -99,6 +105,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             &without_leaders,
         ));
     }
+
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
     // If a partition has lost replicas, the settings of its topic are not the reason.
@@ -114,10 +121,12 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             .iter()
             .map(|(broker, lost)| broker_lost_replicas_problem(situation, *broker, lost)),
     );
+
     problems.extend(lost_records_problem(situation));
     problems.extend(pause_problems(situation));
     problems.extend(slow_answer_problem(situation));
     problems.extend(tanist_problems(situation));
+
     // If clients cannot connect either, that alert contains the reasons.
     problems.extend(
         login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN),
@@ -134,6 +143,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             RESTART_STOPPED_MAX,
         ));
     }
+
     problems.extend(throttle_problem(situation));
     problems.extend(
         situation
@@ -151,6 +161,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         };
         problems.push(AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER));
     }
+
     problems
 }
 

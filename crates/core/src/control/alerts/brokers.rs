@@ -69,6 +69,7 @@ pub(super) fn recovered_problems(
             brokers.entry(closed.alert).or_default().push(*broker);
         }
     }
+
     let problem = |(alert, brokers): (IncidentId, Vec<BrokerId>)| AlertProblem {
         key: alert.to_string(),
         incident: Some(alert),
@@ -104,11 +105,13 @@ pub(super) fn outage_problem(
             failed.response = Response::None;
         }
     }
+
     let partitions = AffectedPartitions {
         reassigning: stuck_reassignments(&brokers, situation),
         ..affected_partitions(unhealthy)
     };
     let levels = outage_levels(situation, incidents, &brokers, &partitions);
+
     // What is over does not make a new failure older.
     let is_open = |failed: &FailedBroker| failed.recovery == Recovery::Down;
     let lasting = incidents
@@ -122,6 +125,7 @@ pub(super) fn outage_problem(
         .iter()
         .flat_map(|(_, incident)| probe_errors(incident))
         .collect();
+
     let report = Outage {
         brokers,
         partitions,
@@ -152,6 +156,7 @@ fn failed_broker<'a>(
     let broker = incident.finding.broker;
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
     let found = detect_broker(broker, snapshot, policy);
+
     // Tanist waits until the broker is stable, but people should know at once that it answers.
     let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
     let has_other_problem = |finding: &Finding| {
@@ -161,9 +166,11 @@ fn failed_broker<'a>(
                 FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning
             )
     };
+
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
         .then(|| unreplicated_records(broker, situation));
+
     // What is not known must not count as repaired. A trial that has failed after a crash has a
     // text of its own.
     let record = state.brokers.get(&broker);
@@ -188,6 +195,7 @@ fn failed_broker<'a>(
         }
         _ => Recovery::CatchingUp,
     };
+
     FailedBroker {
         broker,
         kind,
@@ -240,6 +248,7 @@ fn broker_data(
             data = BrokerData::MayBeNeeded;
         }
     }
+
     data
 }
 
@@ -261,6 +270,7 @@ fn unreplicated_records(
             .max()?;
         Some(end(&leader)?.saturating_sub(copied))
     };
+
     led_alone(leader, &snapshot.topology)
         .filter_map(of_partition)
         .fold(0, u64::saturating_add)
@@ -279,6 +289,7 @@ fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> Pa
             .filter(|broker| broker.recovery == Recovery::Down)
             .map(|broker| broker.broker)
     };
+
     let waits = |(id, ongoing): &(&PartitionId, &OngoingReassignment)| {
         let in_sync = snapshot
             .topology
@@ -295,6 +306,7 @@ fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> Pa
         };
         snapshot.reassigning.contains(id) && down().any(is_needed)
     };
+
     ongoing.filter(waits).map(|(id, _)| *id).collect()
 }
 
@@ -348,6 +360,7 @@ fn response<'a>(
             },
         );
     }
+
     if let Some(why) = &incident.inaction
         && (is_down
             || has_open_requests && matches!(why, Inaction::Held(_))
@@ -356,14 +369,17 @@ fn response<'a>(
     {
         return Response::DoesNotAct(why);
     }
+
     if record.is_some_and(|record| record.failed_trial().is_some()) {
         return Response::FailbackFailed;
     }
+
     // Once the broker is back, only a failback that has just failed matters. Every later decision
     // sets `inaction`.
     if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
         return Response::PlanFailed;
     }
+
     // If partitions have lost replicas, the failback waits for those, and they have an alert of
     // their own. It also waits for open requests, and so would an undo.
     if !is_down
@@ -439,6 +455,7 @@ fn outage_levels(
             FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
         )
     };
+
     let is_planned = brokers.iter().all(was_shut_down);
     let by_plan = |planned, failure| if is_planned { planned } else { failure };
     let mut levels = Vec::new();
@@ -448,6 +465,7 @@ fn outage_levels(
             by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME),
         ));
     }
+
     if !partitions.under_min_isr.is_empty() {
         levels.push((
             AlertLevel::Page,
@@ -458,6 +476,7 @@ fn outage_levels(
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
         }
     }
+
     if partitions.leader_unreachable > 0 {
         let no_other_can_lead = brokers.iter().any(|failed| {
             matches!(
@@ -470,11 +489,13 @@ fn outage_levels(
         } else {
             FENCED_WITHIN
         };
+
         levels.push((
             AlertLevel::Page,
             by_plan(PLANNED_OFFLINE_MAX, kafka_may_help),
         ));
     }
+
     let is_any_down = brokers
         .iter()
         .any(|failed| failed.recovery == Recovery::Down);
@@ -484,12 +505,14 @@ fn outage_levels(
             levels.extend(response_level(failed.response, state));
         }
     }
+
     if brokers
         .iter()
         .any(|failed| leads_without_clients(failed.broker, snapshot))
     {
         levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
+
     let down = incidents
         .iter()
         .zip(brokers)
@@ -505,11 +528,13 @@ fn outage_levels(
         if by_plan(SHUT_DOWN_MAX, DOWN_MAX) <= down_for {
             levels.push((AlertLevel::Ticket, Duration::ZERO));
         }
+
         if brokers.iter().any(|broker| broker.kind.is_failure())
             || !partitions.at_min_isr.is_empty()
         {
             levels.push((AlertLevel::Information, REPORTED_AFTER));
         }
+
         // Nothing restarts such a broker by itself, because it looks healthy to all other tools.
         if brokers
             .iter()
@@ -518,9 +543,11 @@ fn outage_levels(
             levels.push((AlertLevel::Ticket, REPORTED_AFTER));
         }
     }
+
     if !partitions.reassigning.is_empty() {
         levels.push((AlertLevel::Ticket, STUCK_MAX));
     }
+
     let fails_often = |broker: &FailedBroker| match broker.recovery {
         Recovery::Down | Recovery::CatchingUp => state
             .incidents
@@ -532,6 +559,7 @@ fn outage_levels(
     if brokers.iter().any(fails_often) {
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
+
     // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
     let is_known = incidents
         .iter()
@@ -546,6 +574,7 @@ fn outage_levels(
             by_plan(PERSISTENT_AFTER, Duration::ZERO),
         ));
     }
+
     levels
 }
 
@@ -575,6 +604,7 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
         .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
+
     // If most brokers are slow, the others could not take their load.
     let has_fast_peers = 2 * slow.len() < snapshot.topology.brokers.len();
     let leading = slow.keys().filter(|broker| {
@@ -588,6 +618,7 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
     } else {
         BTreeSet::new()
     };
+
     let text = slow_brokers(slow.keys(), *slowest, to_demote);
     Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
 }
@@ -616,12 +647,14 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
             .copied()
             .filter(|broker| !is_in_maintenance(broker))
     };
+
     let failing: BTreeMap<BrokerId, ProbeError> = brokers()
         .filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?)))
         .collect();
     if failing.is_empty() {
         return None;
     }
+
     let works = |broker: &BrokerId| {
         !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy)
     };
@@ -635,6 +668,7 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
     } else {
         AlertLevel::Ticket
     };
+
     Some(AlertProblem::new(
         "connections",
         text,
@@ -651,6 +685,7 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         readings,
         ..
     } = situation;
+
     // A broker that is also a controller has an alert of its own, or is in maintenance.
     let is_covered = |controller: &ControllerId| {
         let broker = BrokerId(controller.0);
@@ -664,6 +699,7 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         .into_iter()
         .filter(|controller| !is_covered(controller))
         .collect();
+
     // After a loss of the majority, the alert stays until all controllers are back.
     let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) {
         Duration::ZERO

@@ -40,6 +40,7 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             .changes
             .iter()
             .rfind(|(_, other)| other.plan.request == request && has_begun(other));
+
         let by_tanist = undo
             .filter(|(_, undo)| undo.by == Actor::Tanist)
             .map(|(id, _)| *id);
@@ -49,12 +50,14 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         if has_passed || undo.is_some() && by_tanist.is_none() {
             return None;
         }
+
         let (level, lasts) = match by_tanist {
             Some(_) => (AlertLevel::Information, UNDONE_CHANGE_ALERT_TIME),
             None => (AlertLevel::Ticket, HARMFUL_CHANGE_ALERT_TIME),
         };
         let text = harmful_change(*id, &change.plan, effect, by_tanist);
         let measured_ago = snapshot.taken_at.since(change.measured_at?);
+
         // Once the trouble has passed, later trouble has another reason.
         let is_known = state.alerts.contains_key(&id.to_string()) || measured_ago < END_AFTER;
         (is_known && measured_ago < lasts)
@@ -79,6 +82,7 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             .changes
             .iter()
             .any(|(other, again)| id < other && again.plan.request == change.plan.request);
+
         let text = || stopped_change(*id, &change.status, &change.plan.request);
         (has_stopped && was_approved && is_recent && !is_repeated)
             .then(|| AlertProblem::ticket(id.to_string(), text(), Duration::ZERO))
@@ -112,6 +116,7 @@ pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem>
         readings,
         ..
     } = situation;
+
     // People have approved the limits of changes.
     let limited = state.changes.values().filter(|change| change.needs_cleanup);
     let planned: BTreeSet<PartitionId> = limited

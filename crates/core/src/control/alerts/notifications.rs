@@ -64,6 +64,7 @@ impl NotificationSender {
             self.leaderless = None;
             return None;
         }
+
         let leaderless = self.leaderless.get_or_insert_with(|| Leaderless {
             since: now,
             tracker: AlertTracker::default(),
@@ -75,6 +76,7 @@ impl NotificationSender {
         {
             return None;
         }
+
         if leaderless.tracker.is_check_due(now) {
             let snapshot = context.assemble();
             let situation = Situation::new(context, &snapshot, Some(&reachable));
@@ -83,6 +85,7 @@ impl NotificationSender {
                     .tracker
                     .check(context.now, situation, &leaderless.alerts);
         }
+
         Some(leaderless.alerts.clone())
     }
 }

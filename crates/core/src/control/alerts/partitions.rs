@@ -66,6 +66,7 @@ pub(super) fn responsible_alert(
     let Situation {
         state, snapshot, ..
     } = situation;
+
     // If people already know about the partition, the alert does not change. An alert whose cause
     // is gone only informs.
     let is_known = state
@@ -80,6 +81,7 @@ pub(super) fn responsible_alert(
     {
         return None;
     }
+
     // If no follower copies, the leader is the reason.
     if let Some((_, incident)) = partition
         .blame
@@ -89,6 +91,7 @@ pub(super) fn responsible_alert(
     {
         return Some(incident.alert);
     }
+
     // If a broker works but does not copy from the leader, the failures of others are not the
     // reason.
     let works = |broker: BrokerId| snapshot.topology.is_active(broker);
@@ -97,6 +100,7 @@ pub(super) fn responsible_alert(
     {
         return None;
     }
+
     let maintenance = &snapshot.constraints.maintenance;
     let failed: BTreeSet<&BrokerId> = lacking(partition)
         .filter(|broker| !maintenance.contains(broker))
@@ -106,6 +110,7 @@ pub(super) fn responsible_alert(
         .iter()
         .rev()
         .find(|(_, incident)| failed.contains(&incident.finding.broker));
+
     newest.map(|(_, incident)| incident.alert)
 }
 
@@ -119,6 +124,7 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
     let offline = unhealthy
         .iter()
         .filter(|partition| partition.availability == Availability::NoLeader);
+
     AffectedPartitions {
         offline: with(Availability::NoLeader).collect(),
         last_copies: offline
@@ -146,6 +152,7 @@ pub(super) fn cluster_problem(
         MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
         _ => None,
     });
+
     // While the last topology is recent enough, a failed request matters only if no broker has
     // answered.
     let is_blind = snapshot.missing.contains(&MissingData::Topology);
@@ -157,6 +164,7 @@ pub(super) fn cluster_problem(
         .reports
         .values()
         .find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
+
     if let (Some(_), Some(problem)) = (error, wrong_address) {
         return Some(AlertProblem::new(
             CLUSTER,
@@ -165,18 +173,21 @@ pub(super) fn cluster_problem(
             Duration::ZERO,
         ));
     }
+
     let partitions = affected_partitions(unexplained);
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {
         levels.push((AlertLevel::Page, FENCED_WITHIN));
     }
+
     if !partitions.under_min_isr.is_empty() {
         // A broker that shuts down has no incident yet.
         let is_planned = !stuck
             .followers
             .iter()
             .all(|broker| snapshot.topology.is_active(*broker));
+
         // If the followers are still in the ISR, writes have waited for seconds already.
         let waits = |partition: &&UnhealthyPartition| {
             let isr = snapshot
@@ -186,12 +197,14 @@ pub(super) fn cluster_problem(
                 .map(|known| &known.isr);
             isr.is_some_and(|isr| partition.missing.iter().any(|broker| isr.contains(broker)))
         };
+
         levels.push(match is_planned {
             true => (AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX),
             false if unexplained.iter().any(waits) => (AlertLevel::Page, REPORTED_AFTER),
             false => (AlertLevel::Page, FENCED_WITHIN),
         });
     }
+
     if outages.is_empty()
         && let Some(error) = error
     {
@@ -202,9 +215,11 @@ pub(super) fn cluster_problem(
         };
         levels.push((level, FENCED_WITHIN));
     }
+
     if levels.is_empty() {
         return None;
     }
+
     let text = cluster(&partitions, &stuck, error, &snapshot.topology);
     Some(AlertProblem {
         key: CLUSTER.to_owned(),
@@ -239,6 +254,7 @@ fn stuck_followers(
                 .and_then(|known| known.leader),
         );
     }
+
     let culprits = failures.culprits.clone();
     if !stuck.leaders.is_disjoint(&culprits.leaders) {
         StuckFollowers {
@@ -267,6 +283,7 @@ fn stuck_followers_of<'a>(
         ..
     } = situation;
     let maintenance = &snapshot.constraints.maintenance;
+
     // The incident stays open for minutes after the broker has recovered.
     let has_recovered = move |broker| {
         readings.is_stuck(&partition.id, broker)
@@ -288,6 +305,7 @@ pub(super) fn spare_copy_problem(
             .iter()
             .filter(|partition| partition.availability == Availability::AtMinIsr)
     };
+
     // If all replicas are in sync, the settings are the reason, and waiting does not help.
     let by_setting: Vec<PartitionId> = at_min_isr()
         .filter(|partition| partition.missing.is_empty())
@@ -298,6 +316,7 @@ pub(super) fn spare_copy_problem(
     } else {
         PERSISTENT_AFTER
     };
+
     let all: Vec<PartitionId> = at_min_isr().map(|partition| partition.id).collect();
     let out_of_sync = at_min_isr()
         .flat_map(|partition| &partition.missing)
@@ -314,6 +333,7 @@ pub(super) fn spare_copy_problem(
             topology,
         )
     };
+
     (!all.is_empty()).then(|| AlertProblem::ticket("no-copy-to-spare", text(), after))
 }
 
@@ -334,6 +354,7 @@ pub(super) fn lost_replicas_problem(
         .filter(|id| replicas(id) == 1)
         .copied()
         .collect();
+
     let all: PartitionSet = lost.keys().copied().collect();
     let requests = replica_requests(lost, topology);
     let text = lost_replicas(
@@ -343,12 +364,14 @@ pub(super) fn lost_replicas_problem(
         requests.more_than_lost.values(),
         topology,
     );
+
     let mut problem = AlertProblem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
         problem
             .levels
             .push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
     }
+
     (!lost.is_empty()).then_some(problem)
 }
 
@@ -371,6 +394,7 @@ pub(super) fn broker_lost_replicas_problem(
             .get(id)
             .is_some_and(|now| now.replicas.len() == 1)
     };
+
     let incident = state.incident_of(broker);
     let loss = ReplicaLoss {
         broker,
@@ -379,6 +403,7 @@ pub(super) fn broker_lost_replicas_problem(
         switched_off: incident.is_some_and(|(_, incident)| incident.removed_replicas_at_once),
         mode: policy.mode,
     };
+
     // If the broker has not failed, another tool may be changing the topics.
     let (ticket_after, page_after) = match incident {
         Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
@@ -389,6 +414,7 @@ pub(super) fn broker_lost_replicas_problem(
     if loss.switched_off || loss.with_one_replica > 0 {
         problem.levels.push((AlertLevel::Page, page_after));
     }
+
     problem
 }
 

@@ -42,6 +42,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         ..
     } = situation;
     let mut problems = Vec::new();
+
     let is_controller_lost = snapshot.controller.is_none()
         && snapshot
             .missing
@@ -54,11 +55,13 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             .reports
             .values()
             .all(|received| !received.report.reaches_controller);
+
     if is_controller_lost {
         problems.extend(lost_controller(situation).or_else(|| controller_problem(situation)));
     } else if snapshot.controller.is_some() {
         problems.extend(controller_problem(situation));
     }
+
     if minority.is_none() {
         problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
             MissingData::Report(node) => Some(AlertProblem::ticket(
@@ -69,6 +72,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             _ => None,
         }));
     }
+
     let denied = reports
         .iter()
         .filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
@@ -80,6 +84,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             Duration::ZERO,
         ));
     }
+
     if snapshot.constraints.paused {
         problems.push(AlertProblem::ticket(
             "paused",
@@ -87,6 +92,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             PAUSED_MAX,
         ));
     }
+
     for (node, at) in &state.rebuilt_audit_logs {
         if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
             problems.push(AlertProblem::ticket(
@@ -96,6 +102,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             ));
         }
     }
+
     problems
 }
 
@@ -126,6 +133,7 @@ fn lost_controller(
             .reports
             .values()
             .all(|received| is_timely(&received.report));
+
     let needed = match state.alerts.get(KAFKA_CONTROLLERS) {
         Some(alert) if alert.level == AlertLevel::Page => Duration::ZERO,
         _ if is_clear => CONTROLLER_ELECTION_TIME,
@@ -154,6 +162,7 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = A
             certificate_expires,
         ),
     ];
+
     kinds.into_iter().filter_map(move |(key, texts, describe)| {
         let reports = situation
             .reports

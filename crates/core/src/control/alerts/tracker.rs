@@ -95,6 +95,7 @@ impl AlertTracker {
         let is_current = |judged: &JudgedTopology| {
             Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures
         };
+
         let judged = self
             .judged
             .take()
@@ -105,6 +106,7 @@ impl AlertTracker {
                 lost_replicas: unexplained_losses(situation.state, topology),
                 failures,
             });
+
         let problems = problems(situation, &judged);
         self.judged = Some(judged);
         self.update(now, problems, known)
@@ -124,6 +126,7 @@ impl AlertTracker {
             .into_iter()
             .map(|problem| (self.level(now.at, &problem), problem))
             .collect();
+
         // If the reason for an outage changes, its page stays until the alert about the new reason
         // has become one.
         let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, AlertProblem)| {
@@ -135,16 +138,19 @@ impl AlertTracker {
                 && *level != Some(AlertLevel::Page)
                 && !known.get(&problem.key).is_some_and(is_page)
         };
+
         if problems.iter().any(is_no_page_yet) {
             let pages = known
                 .iter()
                 .filter(|(_, alert)| alert.level == AlertLevel::Page);
             active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
         }
+
         for (level, problem) in problems {
             if active.contains_key(&problem.key) && level != Some(AlertLevel::Page) {
                 continue;
             }
+
             let alert = match (known.get(&problem.key), level) {
                 (None, None) => None,
                 (None, Some(level)) => {
@@ -164,8 +170,10 @@ impl AlertTracker {
                 }
                 (Some(alert), level) => self.changed(now, alert, problem, level),
             };
+
             active.extend(alert.map(|alert| (alert.key.clone(), alert)));
         }
+
         // A problem that has just disappeared may return.
         let gone: Vec<&Notification> = known
             .values()
@@ -182,6 +190,7 @@ impl AlertTracker {
                 active.insert(alert.key.clone(), alert.clone());
                 continue;
             }
+
             let key = alert.key.clone();
             let incident = alert.incident;
             let over = AlertProblem {
@@ -191,11 +200,13 @@ impl AlertTracker {
                 since_wall_ms: None,
                 levels: Vec::new(),
             };
+
             active.extend(
                 self.changed(now, alert, over, None)
                     .map(|alert| (alert.key.clone(), alert)),
             );
         }
+
         active
     }
 
@@ -231,6 +242,7 @@ impl AlertTracker {
         } else {
             None
         };
+
         let first = times
             .map(|(first, _)| *first)
             .chain(writes_wait_since)
@@ -261,6 +273,7 @@ impl AlertTracker {
         if alert.level == AlertLevel::Page && level.is_none_or(|level| level == AlertLevel::Page) {
             since_wall_ms = alert.since_wall_ms;
         }
+
         if let Some(level) = level {
             let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
             if becomes_page
@@ -272,6 +285,7 @@ impl AlertTracker {
         } else if self.is_over(now, &alert.key) && !self.returns_soon(now, &problem) {
             return None;
         }
+
         // If a level may soon be justified again, the alert keeps it.
         let soon = problem
             .levels
@@ -287,10 +301,12 @@ impl AlertTracker {
             since_wall_ms,
             ..alert.clone()
         });
+
         let times = self.times(now, &alert.key);
         if new == *alert || level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL {
             return Some(alert.clone());
         }
+
         times.changed_at = now;
         Some(new)
     }

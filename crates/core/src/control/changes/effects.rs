@@ -26,6 +26,7 @@ pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, 
     if change.has_begun() {
         return;
     }
+
     let state = round.step.state;
     let readings = round.step.observations.tracker.readings();
     let throttles = foreign_throttles(
@@ -37,6 +38,7 @@ pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, 
     if change.began.is_some() && throttles == change.foreign_throttles {
         return;
     }
+
     if let Some(cluster) = measure(&change.plan, readings, &state.past_changes()) {
         round
             .records
@@ -50,6 +52,7 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     let state = round.step.state;
     let now = round.snapshot.taken_at;
     let policy = &round.step.options.policy;
+
     // An older change cannot be told apart from the last one.
     let last = state
         .changes
@@ -59,23 +62,28 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     else {
         return;
     };
+
     let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else {
         return;
     };
+
     let wait = policy.change.measure_after;
     let ended_ago = now.since(ended_at);
     let is_due = change.effect.is_none()
         && wait <= ended_ago
         && ended_ago < wait.saturating_add(MEASURED_WITHIN);
+
     // Other brokers are meant to be busier after a demotion.
     if !is_due || change.plan.request.demotes_or_promotes() || !is_calm(round) {
         return;
     }
+
     let readings = round.step.observations.tracker.readings();
     let past = state.past_changes();
     let Some(after) = measure(&change.plan, readings, &past) else {
         return;
     };
+
     let effect = change_effect(
         &change.plan,
         before,
@@ -84,10 +92,12 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
         readings,
     );
     let is_worse = !effect.worse.is_empty();
+
     // What passes by itself is no reason to alarm anybody.
     if is_worse && ended_ago < wait.saturating_mul(2) {
         return;
     }
+
     round.records.write_change(
         id,
         ChangeRecord::Measured {
@@ -156,6 +166,7 @@ pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
             .is_some_and(|load| load.replicas > 0)
     };
     let mut brokers = snapshot.topology.brokers.iter();
+
     state.intents.is_empty()
         && !brokers.any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(id))
         && !snapshot

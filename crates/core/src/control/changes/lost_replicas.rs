@@ -56,6 +56,7 @@ pub(crate) fn switch_off_fast_failover(
         own.filter_map(|(_, change)| change.plan.tanist_setting())
             .any(|(name, ..)| name == FAST_FAILOVER)
     };
+
     let mut harmed = state
         .incidents
         .iter()
@@ -63,6 +64,7 @@ pub(crate) fn switch_off_fast_failover(
     let Some((incident, _)) = harmed.find(|(id, _)| !is_switched_since(**id)) else {
         return false;
     };
+
     let request = ChangeRequest::TanistSetting {
         name: FAST_FAILOVER.to_owned(),
         value: Some(FastFailover::Never.to_string()),
@@ -78,6 +80,7 @@ pub(crate) fn switch_off_fast_failover(
     ) else {
         return false;
     };
+
     start_own_change(
         records,
         context.log_time,
@@ -126,6 +129,7 @@ impl LostReplicas {
         if now < self.return_check_due_at {
             return None;
         }
+
         self.return_check_due_at = now.plus(RETURN_CHECK_INTERVAL);
         let lost = state.replicas_to_return(&snapshot.topology);
         self.brokers = lost
@@ -139,6 +143,7 @@ impl LostReplicas {
                 && !snapshot.constraints.maintenance.contains(broker);
             is_healthy && (state.incident_of(**broker).is_some() || now.since(**since) >= LOST_FOR)
         };
+
         let due = self.brokers.iter().filter(is_due);
         let mut requests = due.map(|(broker, _)| ChangeRequest::Return { broker: *broker });
         // A return after an earlier drain says nothing about this one.
@@ -160,6 +165,7 @@ impl LostReplicas {
         if now < self.topic_check_due_at {
             return None;
         }
+
         self.topic_check_due_at = now.plus(TOPIC_CHECK_INTERVAL);
         let requests = replica_requests(&unexplained_losses(state, topology), topology).only_lost;
         let is_calm = found.is_empty() && is_idle(round);
@@ -168,6 +174,7 @@ impl LostReplicas {
         for topic in requests.keys() {
             self.topics.entry(*topic).or_insert(now);
         }
+
         let is_due = |topic: &TopicId| {
             self.topics
                 .get(topic)
@@ -176,6 +183,7 @@ impl LostReplicas {
         let (topic, request) = requests.into_iter().find(|(topic, request)| {
             is_due(topic) && may_request(request, ChangeId(IncidentId(0)), 1, round)
         })?;
+
         // If Tanist must not change this topic, the next one gets its turn.
         self.topics.insert(topic, now);
         Some(request)
@@ -206,6 +214,7 @@ fn may_request(
             .ended_at
             .is_some_and(|at| round.step.log_time.since(at) < REPEAT_AFTER)
     };
+
     let done = same()
         .filter(|change| change.status == ChangeStatus::Done)
         .filter(is_recent)
@@ -216,6 +225,7 @@ fn may_request(
             ChangeStatus::Done | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired
         )
     });
+
     cannot_act(round.step).is_none() && state.queue().is_empty() && done < done_max && !is_known
 }
 
@@ -268,6 +278,7 @@ pub(crate) fn replica_requests(
                 },
             ))
         });
+
         if counts.len() == 1 {
             &mut requests.only_lost
         } else {
@@ -275,6 +286,7 @@ pub(crate) fn replica_requests(
         }
         .extend(request);
     }
+
     requests
 }
 
@@ -297,9 +309,11 @@ mod tests {
                 .into_values()
                 .collect::<Vec<_>>()
         };
+
         let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else {
             panic!("{:?}", requested(""))
         };
+
         assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
     }
 

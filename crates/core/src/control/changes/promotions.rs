@@ -52,6 +52,7 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
         .get(&broker)
         .and_then(|demotion| demotion.until)
         .is_some_and(|until| until <= now);
+
     let was_tried = |change: &Change| {
         matches!(&change.plan.request, ChangeRequest::Promote { brokers } if brokers.contains(&broker))
             && change.status != ChangeStatus::Done

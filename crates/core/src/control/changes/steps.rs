@@ -49,6 +49,7 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
             review_first_step(round, *id, change);
         }
     }
+
     measure_after(round);
     let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
@@ -57,6 +58,7 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     if remove_left_rates(round) == NextRequest::Sent {
         return;
     }
+
     let moves_nothing = |(_, change): &(&ChangeId, &Change)| {
         change.is_active() && change.plan.partition_count() == 0
     };
@@ -86,6 +88,7 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
     if state.changes.values().any(|change| change.needs_cleanup) {
         return NextRequest::Waits;
     }
+
     for (id, change) in state
         .changes
         .iter()
@@ -99,6 +102,7 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
             return NextRequest::Sent;
         }
     }
+
     NextRequest::Waits
 }
 
@@ -119,6 +123,7 @@ fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeSte
             None => change.needs_cleanup,
         });
     }
+
     Some(step)
 }
 
@@ -147,6 +152,7 @@ fn continue_change(
             .filter(is_recent)
             .any(|incident| (incident.failure_count() > 1) == again)
     };
+
     let stop = if copies.must_stop || has_failed(false) {
         StopCopies::All
     } else if has_failed(true) {
@@ -180,6 +186,7 @@ fn continue_change(
         NextPart::Wait => {}
         NextPart::End => round.records.write_status(id, ChangeStatus::Done),
     }
+
     NextRequest::Waits
 }
 
@@ -210,6 +217,7 @@ fn reassign(
             },
         );
     };
+
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
     if down.any(|incident| {
         round
@@ -227,6 +235,7 @@ fn reassign(
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
     }
+
     NextRequest::Waits
 }
 
@@ -282,10 +291,12 @@ fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<Replica
         };
         (is_reordered && !awaits_failback).then(restored)
     };
+
     // If Kafka refuses the old order, removing the throttle matters more.
     if change.failed_attempts > 0 {
         return Vec::new();
     }
+
     change.plan.replica_changes().filter_map(restore).collect()
 }
 
@@ -307,6 +318,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             None
         }
     };
+
     if change.status != ChangeStatus::Running || stop != StopCopies::None {
         let is_copied = |id: &PartitionId| {
             reassigning.contains(id)
@@ -318,6 +330,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
         let dead: BTreeSet<BrokerId> = failures(round.step.state)
             .map(|incident| incident.finding.broker)
             .collect();
+
         let must_stop = |moved: &ReplicaChange| {
             let replicas = topology
                 .partitions
@@ -329,6 +342,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
                 || change.status != ChangeStatus::Running
                 || has_failed
         };
+
         let copied = change
             .plan
             .replica_changes()
@@ -342,6 +356,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
                 ChangeStep::CancelReassignments { partitions },
             );
         }
+
         // While a copy is kept because others are missing, its throttle must stay.
         let is_copying = change
             .plan
@@ -350,6 +365,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
         if change.status == ChangeStatus::Running || is_copying {
             return NextPart::Wait;
         }
+
         let partitions = if dead.is_empty() {
             reordered(change, round.step.state, topology)
         } else {
@@ -361,10 +377,12 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
                 ChangeStep::Reassign { partitions },
             );
         }
+
         return cleanup().map_or(NextPart::Wait, |step| {
             NextPart::Send(ChangeStage::Cleanup, step)
         });
     }
+
     match next_step(
         &change.plan,
         usize::from(change.steps_done),
@@ -402,6 +420,7 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
         memory.throttle = None;
         return Copies::default();
     };
+
     // Replicas on a broker that keeps failing are behind for another reason.
     let unstable = round
         .step
@@ -441,6 +460,7 @@ fn send(
             return NextRequest::Waits;
         }
     }
+
     let plan = match plan_of(
         step,
         Origin::Change {
@@ -456,6 +476,7 @@ fn send(
             return NextRequest::Waits;
         }
     };
+
     let proposal = Proposal::guarded(plan, snapshot, policy);
     if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
         let can_pass = |objection: &Objection| {
@@ -481,8 +502,10 @@ fn send(
             }
             _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
         }
+
         return NextRequest::Waits;
     }
+
     // Nobody has approved the plan of a change that began by itself.
     if !change.has_begun()
         && change.approvals.is_empty()
@@ -512,10 +535,12 @@ fn send(
             Some(ReviewOutcome::Proceed(_)) => {}
         }
     }
+
     let verdict = act_verdict(policy, snapshot.taken_at);
     if let ChangeStage::Step(_) = stage {
         measure_before(round, id, change);
     }
+
     let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
     let decision = proposal.decision(snapshot, verdict, review, None);
     round
@@ -547,10 +572,12 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
     if change.review.is_some() || round.step.options.llm_review == LlmReview::Off {
         return;
     }
+
     let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
     let NextStep::Send { index, step } = next else {
         return;
     };
+
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
     if let Ok(plan) = &plan_of(
         step,

@@ -21,6 +21,7 @@ pub(crate) fn summary(
                     && partition.isr.len() == change.to.len()
             })
     };
+
     let copying = change.plan.steps.iter().filter_map(|step| match step {
         ChangeStep::Reassign { partitions } => Some((
             partitions.len() - partitions.iter().filter(is_copied).count(),
@@ -40,6 +41,7 @@ pub(crate) fn summary(
         .review
         .as_ref()
         .is_some_and(|review| !review.outcome().holds());
+
     let waits = match change.status {
         // People can always change Tanist itself.
         _ if change.plan.tanist_setting().is_some() => None,
@@ -59,6 +61,7 @@ pub(crate) fn summary(
         }
         _ => None,
     };
+
     let copying = copying
         .reduce(|sum, next| (sum.0 + next.0, sum.1 + next.1))
         .map(|(left, all)| (count(left), count(all)));

@@ -39,6 +39,7 @@ impl MissingEffects {
         for (step, partitions) in self.pending.iter().chain(&other.pending) {
             add_partitions(&mut merged.pending, *step, partitions.iter());
         }
+
         for (first, second) in [
             (&self.refused, &other.refused),
             (&other.refused, &self.refused),
@@ -54,6 +55,7 @@ impl MissingEffects {
                 });
             }
         }
+
         merged
     }
 
@@ -102,6 +104,7 @@ pub(super) fn missing_effects(
             }
             continue;
         }
+
         let (_, unchanged) = split_by_effect(step, topology);
         let counts = |id: &PartitionId| match refusal_of(id, status) {
             None => !checked.contains(id),
@@ -113,6 +116,7 @@ pub(super) fn missing_effects(
         missing.add(step.number, unchanged, |id| {
             lasting_difference(step, *id, topology)
         });
+
         checked.extend(
             step.action
                 .moves()
@@ -120,6 +124,7 @@ pub(super) fn missing_effects(
                 .flat_map(|moved| moved.partitions.iter()),
         );
     }
+
     missing
 }
 
@@ -140,6 +145,7 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
     {
         return None;
     }
+
     let is_planned = |broker: &BrokerId| planned.new_replicas.contains(broker);
     Some(match &step.action {
         _ if !partition.replicas.iter().all(is_planned) => StepRefusal::Stale,
@@ -171,6 +177,7 @@ fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, Partition
             let Some(partition) = topology.partitions.get(&id) else {
                 continue;
             };
+
             let is_changed = match expected {
                 ExpectedState::ReplicaOrderAndLeader => {
                     has_new_order(step, moved, partition) && moved.is_elected_in(partition)
@@ -184,6 +191,7 @@ fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, Partition
             }
         }
     }
+
     (
         changed.into_iter().collect(),
         unchanged.into_iter().collect(),
@@ -230,12 +238,14 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
             Some(StepStatus::NotSent(why)) => StepStatus::NotSent(*why),
             _ => observed_status(step, topology),
         };
+
         steps.push(StepOutcome {
             step: step.number,
             status,
             kafka_message: None,
         });
     }
+
     let open_requests = possible_requests(plan, topology);
     Outcome {
         plan: digest,
@@ -273,6 +283,7 @@ fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
             });
         }
     }
+
     requests
 }
 
@@ -298,6 +309,7 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
             }
         }
     }
+
     match (has_done, has_failed) {
         (true, false) => OutcomeStatus::Done,
         (true, true) => OutcomeStatus::Partial,
@@ -339,6 +351,7 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
                 .moves()
                 .iter()
                 .any(|moved| is_reordered(step, moved, topology));
+
             match (changed.is_empty(), unchanged.is_empty()) {
                 (false, true) if is_reordered || !reorders => done_status(changed),
                 (_, false) if is_reordered => StepStatus::Done {
@@ -387,6 +400,7 @@ mod tests {
                 })
                 .collect()
         };
+
         let done = |applied: &[i32], refused: &[(StepRefusal, i32)]| StepStatus::Done {
             applied: set(applied),
             refused: refused
@@ -415,6 +429,7 @@ mod tests {
             ("unanswered", StepStatus::Unanswered),
             ("not confirmed", StepStatus::NotConfirmed),
         ];
+
         // One row and one column per result. D: done, P: partial, N: not done, U: unknown.
         let mut table = String::new();
         for (name, first) in &results {
@@ -428,6 +443,7 @@ mod tests {
             });
             table.push_str(&format!("{name:18}{}\n", ends.collect::<String>()));
         }
+
         expect![[r#"
             done               D D P P P P P P U U
             partly stale       D D P P P P P P U U

@@ -163,6 +163,7 @@ impl DecisionContext<'_, '_> {
             }
             return;
         };
+
         let id = outage.incident;
         let has_intent = state.has_intent(id);
         if has_left_cluster(finding, self.snapshot) {
@@ -171,6 +172,7 @@ impl DecisionContext<'_, '_> {
             }
             return;
         }
+
         if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy)
         {
             self.records
@@ -186,6 +188,7 @@ impl DecisionContext<'_, '_> {
             }
             return;
         }
+
         // After a plan, the broker looks different because of the plan, so the incident keeps its
         // finding.
         let can_change = !outage.has_had_plan() || outage.cause == FindingKind::LeaderUnreachable;
@@ -196,6 +199,7 @@ impl DecisionContext<'_, '_> {
             };
             self.records.write(IncidentRef::Open(id), body);
         }
+
         if !has_intent && !self.predates_last_plan() {
             self.decide(IncidentRef::Open(id), &proposal());
         }
@@ -227,6 +231,7 @@ impl DecisionContext<'_, '_> {
         {
             return false;
         }
+
         let grace = match finding.kind {
             FindingKind::MetadataLagging => METADATA_LAG_GRACE,
             FindingKind::Unknown | FindingKind::ConflictingViews
@@ -237,6 +242,7 @@ impl DecisionContext<'_, '_> {
             FindingKind::Unknown | FindingKind::ConflictingViews => TRANSIENT_FINDING_GRACE,
             _ => return true,
         };
+
         let now = self.step.now.at;
         let kind = finding.kind;
         let since = self
@@ -246,6 +252,7 @@ impl DecisionContext<'_, '_> {
         if since.0 != kind {
             *since = (kind, now);
         }
+
         grace <= now.since(since.1)
     }
 
@@ -262,6 +269,7 @@ impl DecisionContext<'_, '_> {
             Ok(executable) => executable,
             Err(why) => return self.record_inaction(incident, proposal, why),
         };
+
         let subject = PlanContext {
             incident: incident.id(),
             finding: proposal.finding(),
@@ -276,6 +284,7 @@ impl DecisionContext<'_, '_> {
         if let DecidedAction::DoNothing(why) = verdict {
             return self.record_inaction(incident, proposal, why);
         }
+
         let parent = parent_plan(state, incident.id(), digest);
         let decision = proposal.decision(snapshot, verdict, review, parent);
         self.records
@@ -339,10 +348,12 @@ impl DecisionContext<'_, '_> {
                 if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
                     return None;
                 }
+
                 let isolates = subject.plan.isolated_broker().is_some();
                 if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
                     return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
                 }
+
                 // A failback and an isolation wait for their review. During a failover, clients
                 // cannot use the partitions, so the plan runs even if the language model would have
                 // doubted it. The guard has allowed the plan, and safety does not depend on the
@@ -352,6 +363,7 @@ impl DecisionContext<'_, '_> {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
                     false => review_outcome(self.step, self.incidents, subject),
                 };
+
                 let act = act_verdict(policy, self.snapshot.taken_at);
                 Some(match outcome {
                     // A person decides about a plan that the language model doubts.
@@ -429,17 +441,20 @@ impl DecisionContext<'_, '_> {
                 parent,
             )))
         };
+
         let Some((id, open)) = incident
             .id()
             .and_then(|id| Some((id, state.incidents.get(&id)?)))
         else {
             return self.records.write(incident, decision());
         };
+
         let inaction = &mut self.incidents.entry(id).or_default().inaction;
         if open.inaction.is_none() {
             // Tanist has acted since, so the same reason is new again.
             *inaction = None;
         }
+
         let is_recorded = open
             .inaction
             .as_ref()
@@ -481,6 +496,7 @@ impl DecisionContext<'_, '_> {
         {
             return;
         }
+
         let incident = IncidentRef::Open(id);
         let inaction = self
             .incidents
@@ -489,6 +505,7 @@ impl DecisionContext<'_, '_> {
         if let Some(body) = inaction.and_then(InactionLog::last_record) {
             self.records.write(incident, body);
         }
+
         for (plan, _) in self
             .step
             .state
@@ -504,6 +521,7 @@ impl DecisionContext<'_, '_> {
                 },
             );
         }
+
         self.records
             .write(incident, Body::IncidentClosed { resolution });
     }
@@ -565,6 +583,7 @@ pub(crate) fn parent_plan(
             .last_plan
             .map(|(plan, _)| plan)
     };
+
     newest.or_else(last).filter(|parent| *parent != digest)
 }
 
@@ -582,6 +601,7 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
         .loads
         .get(&finding.broker)
         .is_some_and(|load| load.replicas > 0);
+
     is_known
         && !is_registered
         && !has_replicas
@@ -599,6 +619,7 @@ pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot
     let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else {
         return false;
     };
+
     let brokers = &own_report.report.brokers;
     let has_just_failed = brokers
         .get(&evaluation.finding.broker)
@@ -608,6 +629,7 @@ pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot
             .get(&id)
             .is_some_and(|broker| broker.reachability == Reachability::Reachable)
     };
+
     let mut candidates = plan.choices.iter().flat_map(|choice| &choice.candidates);
     has_just_failed
         && candidates.any(|candidate| {
@@ -643,6 +665,7 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         ChangeStep::Reassign { partitions } => partitions.iter().map(before).collect(),
         _ => Vec::new(),
     };
+
     let action = Action::Change(step);
     Plan {
         parent: None,
@@ -678,6 +701,7 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
         InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),
         InactionUpdate::Nothing => return,
     };
+
     round.records.write(
         incident_ref,
         Body::InactionRepeated {

@@ -36,6 +36,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     let Some(record) = round.step.state.brokers.get(&broker) else {
         return;
     };
+
     match record.phase() {
         Some(Phase::Confirmed | Phase::Recovering) => {}
         Some(Phase::TrialFailed(_)) => {
@@ -51,6 +52,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         Restored::ByFailback => Resolution::FailedBack,
         Restored::ByOperator => Resolution::Undone,
     };
+
     // Until all its replicas are in sync, the loss of another broker can stop partitions.
     let is_in_sync = is_in_sync(broker, &snapshot.topology);
     // An operator's undo leaves out the partitions whose order is right already.
@@ -63,9 +65,11 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         }
         return;
     }
+
     if !is_stable(broker, snapshot, policy) {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotStableYet));
     }
+
     match plan_failback(broker, id, &original, snapshot, policy) {
         // A failover waits for new metadata too. A failback that did not would always get the next
         // turn.

@@ -90,6 +90,7 @@ impl IncidentMemory {
         } else {
             BACKOFF
         };
+
         let pause = self
             .backoff
             .map_or(min, |(_, last)| last.saturating_mul(2).clamp(min, max));
@@ -160,6 +161,7 @@ impl InactionLog {
             self.reason = why.clone();
             self.reason_since = now;
         }
+
         self.rounds_unwritten = self.rounds_unwritten.saturating_add(1);
         self.last_round_at = now;
         let was_written = self
@@ -175,9 +177,11 @@ impl InactionLog {
             self.changed_at = now;
             return InactionUpdate::New;
         }
+
         if now < self.repeat_at() {
             return InactionUpdate::Nothing;
         }
+
         let update = InactionUpdate::Ongoing {
             rounds: self.rounds_unwritten,
             lasted: now.since(self.written_at),
@@ -249,6 +253,7 @@ mod tests {
                 records.push((ms / 1000, update == InactionUpdate::New));
             }
         }
+
         records
     }
 

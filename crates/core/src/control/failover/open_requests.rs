@@ -71,10 +71,12 @@ impl OpenRequests {
                 .is_some_and(|record| record.open_requests.contains(request))
         };
         self.watches.retain(|(id, request), _| is_open(id, request));
+
         for (broker, record) in &state.brokers {
             let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else {
                 continue;
             };
+
             for request in &record.open_requests {
                 let watch = self
                     .watches
@@ -90,6 +92,7 @@ impl OpenRequests {
                         .map(|position| self.answered.remove(position))
                         .is_some(),
                 );
+
                 let removals = removals(*broker, request, round);
                 if !removals.is_empty() {
                     cancel(*id, &removals, round);
@@ -104,9 +107,11 @@ impl OpenRequests {
                 }
             }
         }
+
         if state.intents.is_empty() {
             self.answered.clear();
         }
+
         if !self.watches.is_empty() && self.list_due_at <= now {
             self.list_due_at = now.plus(LIST_INTERVAL);
             let brokers = round.snapshot.topology.brokers.keys().copied();
@@ -117,6 +122,7 @@ impl OpenRequests {
             if excluded.len() == round.snapshot.topology.brokers.len() {
                 excluded.clear();
             }
+
             // More requests would use up the brokers' rate limits, and the regular probes would
             // starve.
             self.lists = self.lists.wrapping_add(1);
@@ -159,6 +165,7 @@ impl Watch {
             *since = holds_none_for_long.then(|| since.unwrap_or(now));
             since.is_none_or(|since| now.since(since) < HELD_FOR_MAX)
         });
+
         let end = if is_answered {
             Some(RequestEnd::Answered)
         } else if self.held_by.is_empty() {
@@ -170,6 +177,7 @@ impl Watch {
             // cancel behind the request protects the replicas.
             (now.since(self.since) >= OPEN_REQUEST_MAX).then_some(RequestEnd::GivenUp)
         };
+
         self.ended = self.ended.or(end.map(|why| (now, why)));
     }
 
@@ -230,12 +238,14 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
     if partitions.is_empty() || round.predates_last_plan() {
         return;
     }
+
     let origin = Origin::Undo {
         incident,
         by: Actor::Tanist,
     };
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
+
     // The incident has reasons of its own for waiting, and these matter more.
     if proposal.ruling() == Some(&GuardRuling::Allowed) {
         round.decide(IncidentRef::Open(incident), &proposal);

@@ -55,6 +55,7 @@ impl ProbeRequests {
             if self.conflict_probed_at.contains_key(&broker) {
                 continue;
             }
+
             self.conflict_probed_at.insert(broker, now);
             context
                 .effects
@@ -86,6 +87,7 @@ impl ProbeRequests {
                 .and_then(|brokers| brokers.get(broker))
                 .filter(|broker| broker.reachability.is_unreachable())
         };
+
         let requested_by_me = |broker: &BrokerId| {
             // Metadata from before the failure does not help.
             unreachable_for_me(broker).is_some_and(|observation| {
@@ -96,6 +98,7 @@ impl ProbeRequests {
         self.topology_requested_at
             .retain(|broker, _| awaited.contains(broker));
         let is_recent = |at: &Timestamp| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL;
+
         if awaited.iter().all(|broker| {
             requested_by_me(broker)
                 || self
@@ -105,6 +108,7 @@ impl ProbeRequests {
         }) {
             return;
         }
+
         self.topology_retries = if self.topology_requested_at.is_empty() {
             // The request that this node sent when it saw the failure was the first.
             usize::from(
@@ -115,6 +119,7 @@ impl ProbeRequests {
         } else {
             self.topology_retries.saturating_add(1)
         };
+
         let brokers = snapshot.topology.brokers.keys().copied();
         let excluded: BTreeSet<BrokerId> = brokers
             .filter(|broker| is_unreachable(*broker, snapshot, policy))

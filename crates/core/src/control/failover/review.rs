@@ -53,6 +53,7 @@ pub(crate) fn request_review_once(
     if context.options.llm_review == LlmReview::Off || request_for(incidents, subject).is_some() {
         return;
     }
+
     let PlanContext {
         finding,
         plan,
@@ -71,10 +72,12 @@ pub(crate) fn request_review_once(
             ..build_brief(finding, plan, snapshot)
         },
     };
+
     // Without facts, no answer could count.
     if brief.statements.is_empty() {
         return;
     }
+
     let reviews = &mut incidents.entry(incident).or_default().reviews;
     if reviews.len() >= REVIEWS_MAX
         && let Some(oldest) = reviews
@@ -84,6 +87,7 @@ pub(crate) fn request_review_once(
     {
         reviews.remove(&oldest);
     }
+
     reviews.insert(
         subject.digest,
         ReviewRequest {
@@ -164,6 +168,7 @@ pub(crate) fn awaited_outcome(
     else {
         return Some(review_outcome(context, incidents, subject));
     };
+
     request_review_once(context, incidents, subject);
     let now = context.now.at;
     let state = context.state;
@@ -173,6 +178,7 @@ pub(crate) fn awaited_outcome(
         .and_then(|change| change.review.as_deref())
         .into_iter()
         .chain(own);
+
     let is_doubted = state
         .incidents
         .get(&incident)
@@ -181,6 +187,7 @@ pub(crate) fn awaited_outcome(
     if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
         return Some(doubt);
     }
+
     let memory = incidents.entry(incident).or_default();
     // If the plan was not possible for a while, it waits again.
     let since = memory
@@ -192,6 +199,7 @@ pub(crate) fn awaited_outcome(
         .reviews
         .get(&subject.digest)
         .is_some_and(|request| request.review.is_none());
+
     match waits {
         true if now.since(since) < timeout => None,
         true => Some(without_answer(context, subject, NoReview::Deadline)),

@@ -30,6 +30,7 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
         let Some(outage) = &record.outage else {
             continue;
         };
+
         if !matches!(outage.phase, Phase::OnTrial(_))
             && let Some(memory) = round.incidents.get_mut(&outage.incident)
         {
@@ -63,6 +64,7 @@ fn next_transition(
     if failing.contains(&broker) || round.step.state.has_intent(outage.incident) {
         return None;
     }
+
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
         let incident = round.step.state.incidents.get(&outage.incident)?;
         return (!has_lost_followers(&incident.finding, round.snapshot))
@@ -113,6 +115,7 @@ fn judge_trial(
             .copied_by(*follower, since)
             .any(|(copied, _)| copied == id)
     };
+
     if !followers.is_empty() && followers.iter().all(has_copied) {
         return Some(Transition::Cleared(Proof::FollowersCopied));
     }
@@ -212,6 +215,7 @@ fn take_back(
     let Some(partition) = snapshot.topology.partitions.get(&trial.partition) else {
         return;
     };
+
     if partition.leader != Some(broker)
         || round.step.state.has_intent(incident)
         || round.predates_last_plan()
@@ -224,6 +228,7 @@ fn take_back(
             && partition.isr.contains(&replica)
             && is_reachable(replica, snapshot, policy)
     };
+
     // Somebody may have changed the replicas during the trial.
     let mut replicas = partition.replicas.clone();
     replicas.sort_by_key(|replica| {
@@ -235,6 +240,7 @@ fn take_back(
             .unwrap_or(usize::MAX);
         (!can_lead(*replica), is_unfit, place_before)
     });
+
     let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else {
         return;
     };
@@ -244,6 +250,7 @@ fn take_back(
         replicas,
         leader: Some(leader),
     };
+
     // Without a plan, the failback records that the broker must not lead, and people have its
     // alert.
     if let Ok(plan) = plan_undo(incident, &Actor::Tanist, &[before], snapshot, policy) {

@@ -53,6 +53,7 @@ pub(crate) fn order_preview(
         }
         _ => PlanningSubject::Advice,
     };
+
     context.order_plan(sender, request, subject);
 }
 
@@ -67,6 +68,7 @@ fn plan_at_once(
     {
         return Some(Err(ChangeRefusal::SingleNode));
     }
+
     match check_undo(request, &state.changes) {
         Ok(()) => plan_tanist_change(
             request,
@@ -91,6 +93,7 @@ pub(crate) fn answer_with_preview(
     if let RequestBody::Change(command) = &request.body {
         change.reason = command.reason().cloned();
     }
+
     let brief = change_brief(context, &change);
     change.review = brief
         .rule_check
@@ -139,6 +142,7 @@ pub(crate) fn answer_repeated(
     let is_same = |change: &Change| {
         change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted
     };
+
     match context
         .state
         .changes
@@ -182,6 +186,7 @@ fn new_change(
             u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous)
         }
     };
+
     let expires_at = context.log_time.plus(policy.act.approval_expires);
     Change::new(
         plan,
@@ -206,6 +211,7 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     let topic = |id: TopicId| Some((id, context.topology()?.topics.get(&id)?.clone()));
     let topics: BTreeMap<TopicId, Topic> = mentioned.into_iter().filter_map(topic).collect();
     let summary = summary(context, id, &change);
+
     let Change {
         effect,
         plan,
@@ -338,6 +344,7 @@ impl RequestContext<'_, '_> {
                         RequestRefusal::NotSuggested { change: *id },
                     ));
                 }
+
                 (
                     *id,
                     ChangeStatus::Rejected {
@@ -373,14 +380,17 @@ impl RequestContext<'_, '_> {
                 );
             }
         };
+
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else {
             return Answered::Now(not_found(id));
         };
+
         let is_resume = matches!(command, ChangeCommand::Resume { .. });
         if is_resume && self.step.options.policy.mode == Mode::Observe {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
         }
+
         let is_possible = match command {
             ChangeCommand::Pause { .. } => change.status == ChangeStatus::Running,
             ChangeCommand::Resume { .. } => matches!(change.status, ChangeStatus::Paused { .. }),
@@ -389,6 +399,7 @@ impl RequestContext<'_, '_> {
         if !is_possible {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         }
+
         if is_resume {
             let Some(new) = self.plan(&change.plan.request, 0) else {
                 return Answered::AfterPlanning;
@@ -400,6 +411,7 @@ impl RequestContext<'_, '_> {
                 return self.replace_change(id, new);
             }
         }
+
         let answer = show(
             self.step,
             Some(id),
@@ -413,6 +425,7 @@ impl RequestContext<'_, '_> {
             by: Some(by),
             request: Some(request),
         };
+
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 
@@ -434,6 +447,7 @@ impl RequestContext<'_, '_> {
             );
             return None;
         };
+
         Some(plan.and_then(|plan| {
             if is_up_to_date(&plan, self.step) {
                 Ok(new_change(self.step, plan, &self.actor(), approvals_min))
@@ -483,12 +497,14 @@ impl RequestContext<'_, '_> {
         {
             return Answered::Now(show(self.step, Some(*id), change.clone()));
         }
+
         if !self.step.state.may_suggest(self.step.log_time) {
             return Answered::Now(refused(ChangeRefusal::TooManySuggestions));
         }
         let Some(new) = self.plan(request, self.approvals_min(true)) else {
             return Answered::AfterPlanning;
         };
+
         // Any approver could start it, and so become an admin.
         let new = new.and_then(|new| {
             if new.plan.is_about_person() {
@@ -512,6 +528,7 @@ impl RequestContext<'_, '_> {
         if let Some(why) = self.may_not_start(&change) {
             return Answered::Now(OperatorResponse::Refused(why));
         }
+
         let open = self
             .step
             .state
@@ -524,6 +541,7 @@ impl RequestContext<'_, '_> {
         {
             return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
         }
+
         let record = self.requested(&change);
         let answer = show(self.step, None, change);
         self.record_and_answer(IncidentRef::New, record, answer)
@@ -572,6 +590,7 @@ impl RequestContext<'_, '_> {
                 why: ChangeRefusal::ClusterChanged,
             },
         };
+
         self.records.write_status(id, status);
         // The approver has not requested the change, and may approve the new plan too.
         let by = old.map(|old| old.by.clone());
@@ -584,6 +603,7 @@ impl RequestContext<'_, '_> {
             reason,
             ..new
         });
+
         self.record_new_change(new)
     }
 
@@ -596,20 +616,24 @@ impl RequestContext<'_, '_> {
         let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         };
+
         if change.approvals.contains(&by) {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved {
                 by,
             }));
         }
+
         if self.step.options.policy.approval.second_person
             && change.by.person() == Some(&by)
             && !change.by_assistant
         {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
         }
+
         if let Some(why) = self.may_not_start(change) {
             return Answered::Now(OperatorResponse::Refused(why));
         }
+
         // A new plan waits for an approval, because no person has seen it.
         let Some(new) = self.plan(
             &change.plan.request,
@@ -617,21 +641,25 @@ impl RequestContext<'_, '_> {
         ) else {
             return Answered::AfterPlanning;
         };
+
         if expires_at <= self.step.log_time
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
         {
             return self.replace_change(id, new);
         }
+
         // For example, a disk has filled up, or fewer replicas are in sync.
         if let Err(why) = new {
             return Answered::Now(refused(why));
         }
+
         let mut approved = change.clone();
         approved.approvals.insert(by.clone());
         if usize::from(approved.approvals_needed) <= approved.approvals.len() {
             approved.start();
         }
+
         let answer = show(self.step, Some(id), approved);
         let against_rule = change.review.as_deref().is_some_and(Review::breaks_rule);
         let record = ChangeRecord::Approved {

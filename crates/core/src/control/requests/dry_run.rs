@@ -24,6 +24,7 @@ pub(crate) fn order_dry_run(
             OperatorResponse::Refused(RequestRefusal::NoMetadata),
         );
     }
+
     context.log_time = context.log_time.plus(log_time_behind);
     let snapshot = context.assemble();
     let readings = context.observations.tracker.readings();
@@ -35,6 +36,7 @@ pub(crate) fn order_dry_run(
         &context.options.policy,
         context.now.wall_ms,
     ));
+
     let subject = match &request.body {
         RequestBody::WhatIf(question) => PlanningSubject::WhatIf(cluster, question.clone()),
         other => PlanningSubject::Snapshot {

@@ -159,6 +159,7 @@ impl<'b> RequestContext<'_, 'b> {
             };
             return self.record(IncidentRef::None, body, None);
         }
+
         Answered::Now(
             match self.step.observations.paused_by_file(self.step.state) {
                 Some((node, _)) => OperatorResponse::Refused(RequestRefusal::PausedByFile { node }),
@@ -182,6 +183,7 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some(unknown) = self.unknown_broker(brokers) {
             return unknown;
         }
+
         let by = self.request.by.clone();
         let reason = reason.to_owned();
         let lasts = lasts.min(MAINTENANCE_MAX);
@@ -192,6 +194,7 @@ impl<'b> RequestContext<'_, 'b> {
             self.step.log_time,
             self.step.now.wall_ms,
         );
+
         let mut all = maintenance(self.step);
         all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
         let body = Body::MaintenanceBegan {
@@ -201,12 +204,14 @@ impl<'b> RequestContext<'_, 'b> {
             reason,
             request: self.request.id,
         };
+
         self.records.write_for(
             self.sender,
             IncidentRef::None,
             body,
             OperatorResponse::Maintenance(all),
         );
+
         // The maintenance also begins if the leaders cannot move. The status then shows that the
         // brokers are not demoted.
         if self.step.options.policy.mode != Mode::Observe
@@ -214,6 +219,7 @@ impl<'b> RequestContext<'_, 'b> {
         {
             self.records.write(IncidentRef::New, demotion);
         }
+
         Answered::AfterCommit
     }
 
@@ -238,6 +244,7 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some(other) = brokers.iter().find(|broker| !all.contains_key(broker)) {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Maintenance(*other)));
         }
+
         all.retain(|broker, _| !brokers.contains(broker));
         let by = self.request.by.clone();
         let request = self.request.id;
@@ -262,6 +269,7 @@ impl<'b> RequestContext<'_, 'b> {
             reason: reason.to_owned(),
             request,
         };
+
         self.record(IncidentRef::Open(pending.incident), body, Some(plan))
     }
 
@@ -272,6 +280,7 @@ impl<'b> RequestContext<'_, 'b> {
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
+
         let (plan, pending) = match self.find_pending_approval(prefix) {
             Ok(found) => found,
             Err(answer) => return Answered::Now(answer),
@@ -282,6 +291,7 @@ impl<'b> RequestContext<'_, 'b> {
         if pending.approvals.contains(by) {
             return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
         }
+
         let is_own = match &pending.plan.origin {
             Origin::Undo {
                 by: Actor::Person(requester),
@@ -293,6 +303,7 @@ impl<'b> RequestContext<'_, 'b> {
         if policy.approval.second_person && is_own {
             return refused(RequestRefusal::OwnRequest { by: by.clone() });
         }
+
         let snapshot = self.step.assemble();
         let new = self.plan_again(pending, &snapshot);
         let Some(proposal) = new
@@ -301,9 +312,11 @@ impl<'b> RequestContext<'_, 'b> {
         else {
             return self.answer_superseded(plan, pending, new.as_ref());
         };
+
         if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
             return refused(RequestRefusal::Held(objections.clone()));
         }
+
         let incident = IncidentRef::Open(pending.incident);
         let approved = Body::Approved {
             plan,
@@ -318,6 +331,7 @@ impl<'b> RequestContext<'_, 'b> {
             let answer = OperatorResponse::MoreApprovalsNeeded { plan, missing };
             return self.record_and_answer(incident, approved, answer);
         }
+
         let _ = self.record(incident, approved, Some(plan));
         let decision = self.decision(
             pending.incident,
@@ -352,6 +366,7 @@ impl<'b> RequestContext<'_, 'b> {
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
         };
+
         plan.ok()
             .map(|plan| Proposal::guarded(plan, snapshot, policy))
     }
@@ -374,6 +389,7 @@ impl<'b> RequestContext<'_, 'b> {
             by,
             difference,
         };
+
         self.record_and_answer(IncidentRef::Open(pending.incident), body, answer)
     }
 
@@ -401,6 +417,7 @@ impl<'b> RequestContext<'_, 'b> {
                 None,
             );
         }
+
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
@@ -421,6 +438,7 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some(unknown) = self.unknown_broker(&[broker].into()) {
             return unknown;
         }
+
         let options = self.step.options;
         if options.policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
@@ -428,16 +446,19 @@ impl<'b> RequestContext<'_, 'b> {
         if options.isolate_after.is_none() {
             return refused(RequestRefusal::NoIsolateCommand { node: options.me });
         }
+
         let snapshot = self.step.assemble();
         let Some(id) = self.ongoing_incident(broker, &snapshot) else {
             return refused(RequestRefusal::NotFailed(broker));
         };
+
         let record = snapshot.constraints.brokers.get(&broker);
         if record.is_some_and(|record| {
             record.phase() == Some(&Phase::Isolated) && record.isolation == Some(Isolation::Done)
         }) {
             return refused(RequestRefusal::AlreadyIsolated(broker));
         }
+
         let plan = plan_isolation(
             Origin::Isolation {
                 broker,
@@ -477,6 +498,7 @@ impl<'b> RequestContext<'_, 'b> {
         let Ok((_, plan, ruling)) = proposal.executable_plan() else {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
+
         let (verdict, answer) = match *ruling {
             GuardRuling::Held(ref objections) => {
                 return refused(RequestRefusal::Held(objections.clone()));
@@ -504,6 +526,7 @@ impl<'b> RequestContext<'_, 'b> {
                 },
             ),
         };
+
         let decision = self.decision(id, proposal, snapshot, verdict);
         self.record_and_answer(IncidentRef::Open(id), decision, answer)
     }
@@ -536,8 +559,10 @@ impl<'b> RequestContext<'_, 'b> {
                 }
                 outcome => outcome,
             });
+
             parent = parent_plan(self.step.state, Some(id), digest);
         }
+
         Body::Decided(Box::new(
             proposal.decision(snapshot, verdict, review, parent),
         ))
@@ -575,10 +600,12 @@ impl<'b> RequestContext<'_, 'b> {
         else {
             return OperatorResponse::NotFound(NotFound::Plan(prefix.clone()));
         };
+
         let plan = withdrawn.digest;
         if withdrawn.reason == Withdrawal::Expired {
             return OperatorResponse::Refused(RequestRefusal::Expired { plan });
         }
+
         let new = state
             .pending_approvals
             .iter()

@@ -47,6 +47,7 @@ impl RequestContext<'_, '_> {
             by: self.actor(),
             request: Some(self.request.id),
         };
+
         let done = OperatorResponse::Done {
             record: None,
             plan: None,
@@ -57,6 +58,7 @@ impl RequestContext<'_, '_> {
         if let Some(demotion) = demotion {
             self.records.write(IncidentRef::New, demotion);
         }
+
         Ok(())
     }
 }
@@ -76,6 +78,7 @@ fn event_for(
         Some(ChangeWait::ObserveOnly) => Err(RequestRefusal::ObserveOnly),
         Some(_) => Err(RequestRefusal::Restart(RestartRefusal::Paused)),
     };
+
     match command {
         RestartCommand::Begin {
             call,
@@ -110,11 +113,13 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     let Some(last) = &context.state.restart else {
         return Ok(());
     };
+
     if !last.has_ended() {
         return Err(RestartRefusal::NotEnded {
             by: last.by.clone(),
         });
     }
+
     // A command may install patches for a long time before it stops the process.
     let command_runs = !last
         .in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false })
@@ -124,6 +129,7 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     } else {
         GOES_DOWN_WITHIN
     };
+
     match last.in_phase(RestartPhase::may_go_down).first() {
         Some(process) if context.log_time.since(last.last_record_at) < wait => {
             Err(RestartRefusal::CommandMayRun(*process))
@@ -142,6 +148,7 @@ fn find_processes(
     let (Some(current), Some(_)) = (&readings.topology, readings.controller) else {
         return Err(RequestRefusal::NoMetadata);
     };
+
     let brokers = current
         .loads
         .iter()
@@ -154,9 +161,11 @@ fn find_processes(
         .map(|(id, _)| KafkaProcess::Broker(*id))
         .chain(controllers.copied().map(KafkaProcess::Controller))
         .collect();
+
     let Some(wanted) = wanted else {
         return Ok(known);
     };
+
     let find = |process: &KafkaProcess| {
         let unknown = || RestartRefusal::UnknownProcess {
             process: *process,
@@ -168,6 +177,7 @@ fn find_processes(
             .find(|known| known.id() == process.id())
             .ok_or_else(|| RequestRefusal::Restart(unknown()))
     };
+
     wanted.iter().map(find).collect()
 }
 
@@ -181,6 +191,7 @@ fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep)
     else {
         return false;
     };
+
     match step {
         RestartStep::Choose(_) | RestartStep::RunCommands(_) | RestartStep::Finish => {
             restart.status == RestartStatus::Running && surprise(context, restart).is_none()
@@ -204,6 +215,7 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
     else {
         return;
     };
+
     let observe = |(process, phase): (&KafkaProcess, &RestartPhase)| match phase {
         RestartPhase::CommandEnded { went_down: true } if is_back(round, *process) => {
             Some(RestartStep::Returned(*process))
@@ -213,10 +225,12 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
         }
         _ => None,
     };
+
     let mut steps: Vec<RestartStep> = restart.processes.iter().filter_map(observe).collect();
     if restart.status == RestartStatus::Running {
         steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
     }
+
     for step in steps {
         let body = Body::Restart {
             event: RestartEvent::Step(step),
@@ -267,6 +281,7 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     if cannot_act(context).is_some() {
         return Some(RestartStop::MayNotAct);
     }
+
     let restarting = restart.in_phase(RestartPhase::is_restarting);
     for (id, incident) in &context.state.incidents {
         let broker = incident.finding.broker;
@@ -281,9 +296,11 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
             });
         }
     }
+
     if let Some(change) = failed_demotion(context.state, restart) {
         return Some(RestartStop::NotDemoted(change));
     }
+
     let waited = context.log_time.since(restart.last_record_at);
     let timeout = restart.options.timeout;
     match restart

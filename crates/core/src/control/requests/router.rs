@@ -125,6 +125,7 @@ impl<C> Router<C> {
         if !std::mem::take(&mut self.has_new_leader) {
             return Vec::new();
         }
+
         let is_forwarded =
             |_: &u64, requester: &mut Requester<C>| matches!(requester, Requester::Forwarded(..));
         let forwarded: Vec<_> = self.requesters.extract_if(.., is_forwarded).collect();
@@ -134,6 +135,7 @@ impl<C> Router<C> {
                 Requester::Forwarded(client, request) => Some((client, request)),
                 Requester::Person(_) | Requester::Peer { .. } => None,
             });
+
         requests
             .map(|(client, request)| self.request(role, client, request))
             .collect()
@@ -214,6 +216,7 @@ mod tests {
             router.answer(lost, answer.clone()).is_none(),
             "the old leader's answer comes too late"
         );
+
         assert!(matches!(
             router.answer(ticket, answer),
             Some(Routed::Answer { client: "ann", .. })
@@ -233,6 +236,7 @@ mod tests {
             ),
             Routed::AskMonitor { .. }
         ));
+
         router.forget(|client| *client == "ann");
         assert!(router.requesters.is_empty());
     }

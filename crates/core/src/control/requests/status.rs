@@ -127,6 +127,7 @@ fn unavailable_probes(
         }),
         _ => None,
     });
+
     context
         .observations
         .tracker
@@ -153,6 +154,7 @@ fn pause_view(context: &StepContext<'_>) -> Option<PauseView> {
             reason: pause.reason.clone(),
             since_wall_ms: pause.wall_ms,
         });
+
     file.or(operator)
 }
 
@@ -167,6 +169,7 @@ fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
                 context.now.at.since(at)
             }
         };
+
         NodeView {
             id: *id,
             heard_ago: received.map(|(at, _)| age(*at)),
@@ -175,6 +178,7 @@ fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
             policy: peer.map(|peer| peer.policy),
         }
     };
+
     context.options.voters.iter().map(view).collect()
 }
 
@@ -193,6 +197,7 @@ fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerVie
             .tracker
             .detection(view.id, context.now.at);
     }
+
     views
 }
 
@@ -205,6 +210,7 @@ fn incident_view(
     let broker = incident.finding.broker;
     let recorded = incident.finding.kind;
     let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
+
     // A broker that is back with another problem gets no failback yet.
     let has_other_problem =
         kind != recorded && detect_broker(broker, snapshot, &context.options.policy).is_some();
@@ -245,6 +251,7 @@ fn failback_view(
     if is_all_restored(&context.state.original_orders_of(broker), snapshot) {
         return None;
     }
+
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
     let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
@@ -254,6 +261,7 @@ fn failback_view(
         .pending_approvals
         .values()
         .any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
+
     let delay = if eligibility == Eligibility::AfterTrial && !awaits_approval {
         Some(FailbackDelay::NeedsTrial)
     } else if eligibility.is_suspected() {
@@ -272,6 +280,7 @@ fn failback_view(
             .was_late(broker)
             .then_some(FailbackDelay::AnsweredLate)
     };
+
     Some(FailbackView {
         stable_time,
         remaining,
@@ -329,6 +338,7 @@ fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSum
             incident: approval.incident,
             state: approval_state(approval, snapshot),
         });
+
     let intents = context
         .state
         .intents
@@ -338,6 +348,7 @@ fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSum
             incident: intent.incident,
             state: PlanState::InFlight,
         });
+
     pending.chain(intents).collect()
 }
 
@@ -354,6 +365,7 @@ pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
         ruling: None,
         review: None,
     };
+
     let pending = context
         .state
         .pending_approvals
@@ -367,6 +379,7 @@ pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
                 &pending.plan,
             )
         });
+
     let running = context.state.intents.iter();
     let running = running.map(|(digest, intent)| {
         view(
@@ -377,6 +390,7 @@ pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
             &intent.plan,
         )
     });
+
     pending.chain(running).collect()
 }
 
@@ -431,6 +445,7 @@ pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference>
             text(to_canonical_bytes(&plan.undo)),
         ]
     };
+
     let new = new.map_or_else(|| std::array::from_fn(|_| "no plan".to_owned()), texts);
     let pairs = ["origin", "risk", "steps", "undo"]
         .into_iter()

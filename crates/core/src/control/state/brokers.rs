@@ -85,15 +85,18 @@ impl State {
         let Some(record) = self.brokers.get_mut(&finding.broker) else {
             return;
         };
+
         suspect(record, finding, at);
 
         let Some(outage) = &mut record.outage else {
             return;
         };
+
         // A broker that only lagged, for example, has answered until now.
         if !outage.cause.has_stopped() && finding.kind.has_stopped() {
             outage.failed_at = at;
         }
+
         outage.cause = finding.kind;
     }
 
@@ -106,6 +109,7 @@ impl State {
         let Some(record) = self.brokers.get_mut(&broker) else {
             return;
         };
+
         record.outage = None;
         record.isolation = None;
         match resolution {
@@ -125,6 +129,7 @@ impl State {
         let Some(record) = self.brokers.get_mut(&broker) else {
             return;
         };
+
         match transition {
             Transition::Recovered => record.isolation = None,
             Transition::TrialFailed if record.suspicions.is_empty() => {
@@ -144,6 +149,7 @@ impl State {
         let Some(outage) = &mut record.outage else {
             return;
         };
+
         outage.phase = match (&outage.phase, transition) {
             (Phase::OnTrial(trial), Transition::TrialFailed) => Phase::TrialFailed(trial.clone()),
             (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
@@ -183,6 +189,7 @@ impl State {
         let Some(outage) = &mut record.outage else {
             return;
         };
+
         if plan.isolated_broker().is_some() {
             record.isolation = Some(Isolation::Started);
             outage.phase = Phase::Isolated;
@@ -221,6 +228,7 @@ impl State {
             else {
                 continue;
             };
+
             match &step.action {
                 Action::Isolate { .. } => record.isolation = isolation_after(&result.status),
                 Action::RemoveFromIsr {
@@ -240,6 +248,7 @@ impl State {
                 _ => {}
             }
         }
+
         let own_requests = outcome
             .open_requests
             .iter()
@@ -305,6 +314,7 @@ impl State {
                         leader: *leader,
                     };
                 }
+
                 known.moved_for.insert(broker);
             }
         }
@@ -346,6 +356,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
     {
         return None;
     }
+
     let partition = moved.partitions.iter().next()?;
 
     // A partition with a rate of 1 may get no record during the trial. People who ask for the

@@ -101,6 +101,7 @@ impl State {
                 lost.remove(&broker);
             }
         }
+
         lost
     }
 
@@ -141,6 +142,7 @@ impl State {
         else {
             return;
         };
+
         for moved in change
             .plan
             .replica_changes()
@@ -181,6 +183,7 @@ impl State {
                         .retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
                     self.suggested_at.push_back(record.at);
                 }
+
                 // The index of this record is the ID.
                 let id = ChangeId(IncidentId(self.head.index.0));
                 self.changes.insert(id, change);
@@ -200,9 +203,11 @@ impl State {
                         has_started = true;
                     }
                 });
+
                 if has_started && let Some(id) = record.incident {
                     self.use_tanist_setting(ChangeId(id), record.wall_ms);
                 }
+
                 self.remember_request(by, *request);
             }
             ChangeRecord::StatusChanged {
@@ -220,17 +225,20 @@ impl State {
                         change.failed_attempts = 0;
                         change.throttle_bytes_per_s = None;
                     }
+
                     // There is nothing left to remove.
                     change.needs_cleanup &= *status != ChangeStatus::Done;
                     // The language model has doubts about a change that needed no approval.
                     if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
                         change.approvals_needed = change.approvals_needed.max(1);
                     }
+
                     change.status = status.clone();
                     if change.has_ended() {
                         change.ended_at = Some(record.at);
                     }
                 });
+
                 self.forget_old_changes();
                 if let (Some(by), Some(request)) = (by, request) {
                     self.remember_request(by, *request);
@@ -260,9 +268,11 @@ impl State {
         else {
             return;
         };
+
         let Some((name, _, to)) = change.plan.tanist_setting() else {
             return;
         };
+
         let reason = match &change.plan.request {
             ChangeRequest::TanistSetting { reason, .. } => reason.clone(),
             _ => None,
@@ -274,6 +284,7 @@ impl State {
             reason,
             wall_ms,
         };
+
         match to.as_ref().map(setting) {
             Some(setting) => self.settings.insert(name.clone(), setting),
             None => self.settings.remove(name),
@@ -308,6 +319,7 @@ impl State {
         let Some(change) = self.changes.get_mut(&id) else {
             return;
         };
+
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 let planned = change
@@ -316,6 +328,7 @@ impl State {
                     .throttle_bytes_per_s
                     .unwrap_or(bytes_per_s);
                 let before = change.throttle_bytes_per_s.unwrap_or(planned);
+
                 // The leader tries again if this has failed. It is no reason to end the change.
                 let now = match outcome.status {
                     OutcomeStatus::Done => bytes_per_s,
@@ -343,6 +356,7 @@ impl State {
                         }
                     }
                 }
+
                 // If the outcome is unknown, Kafka may have carried the step out.
                 change.needs_cleanup |=
                     outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
@@ -355,10 +369,12 @@ impl State {
                 change.unthrottled_at = Some(at);
             }
         }
+
         if outcome.status == OutcomeStatus::Done {
             change.failed_attempts = 0;
             return;
         }
+
         change.failed_attempts = change.failed_attempts.saturating_add(1);
         let attempts_max = if stage == ChangeStage::Cleanup {
             CLEANUP_ATTEMPTS_MAX
@@ -368,6 +384,7 @@ impl State {
         if change.failed_attempts < attempts_max {
             return;
         }
+
         change.failed_attempts = 0;
         match stage {
             ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
@@ -382,6 +399,7 @@ impl State {
                     .steps
                     .iter()
                     .find_map(|step| step.kafka_message.clone());
+
                 change.status = ChangeStatus::Failed {
                     step: step.saturating_add(1),
                     refusal,
@@ -407,6 +425,7 @@ impl State {
             drains(carried_out.map(|(id, change)| (*id, &change.plan)))
                 .into_values()
                 .collect();
+
         let mut drained_partitions = 0;
         let now = self.last_record_at;
         let mut carried_out = Vec::new();
@@ -415,6 +434,7 @@ impl State {
             if !change.has_ended() || change.is_active() {
                 continue;
             }
+
             let partitions = change.plan.partition_count();
             let is_recent = change
                 .ended_at
@@ -435,6 +455,7 @@ impl State {
                 plan.finally = None;
             }
         }
+
         let mut ended_partitions = 0;
         let mut forgotten = Vec::new();
         for (list, max) in [(carried_out, CARRIED_OUT_MAX), (others, ENDED_CHANGES_MAX)] {
@@ -448,6 +469,7 @@ impl State {
                 }
             }
         }
+
         for id in forgotten {
             self.changes.remove(&id);
         }
@@ -465,6 +487,7 @@ fn note_cleanup(change: &mut Change, plan: &Plan) {
             .flat_map(ChangeStep::configured_brokers)
             .collect();
     }
+
     for step in &plan.steps {
         if let Action::Change(step) = &step.action {
             change.rates_left_on = &change.rates_left_on - &step.configured_brokers();
@@ -496,6 +519,7 @@ mod tests {
         }];
         let preview = ChangePreview::default();
         let warnings = Vec::new();
+
         let plan = ChangePlan {
             request,
             risk: Risk::Costly,
@@ -511,6 +535,7 @@ mod tests {
             1,
             LogTime::default(),
         );
+
         let ended_at = Some(LogTime::default());
         Change {
             status,
@@ -553,6 +578,7 @@ mod tests {
             state.forget_old_changes();
             state.changes.keys().next().map(|id| id.0.0)
         };
+
         assert_eq!((first_after(29), first_after(31)), (Some(1), Some(72)));
     }
 
@@ -570,6 +596,7 @@ mod tests {
             change(reassign(), 20_000, done),
             change(reassign(), 20_000, ChangeStatus::Running),
         ];
+
         let mut state = state_with(changes);
         state.forget_old_changes();
         let left: Vec<(u64, usize)> = state
@@ -581,6 +608,7 @@ mod tests {
             left,
             [(1, 0), (2, 10), (4, 20_000), (5, 20_000), (6, 20_000)]
         );
+
         let bytes = state.encode_snapshot().unwrap().len();
         assert!(bytes < SNAPSHOT_BYTES_MAX / 2, "{bytes} bytes");
     }
@@ -598,6 +626,7 @@ mod tests {
             .into_iter()
             .chain(later)
             .map(|request| change(request, 1, ChangeStatus::Done));
+
         let mut state = state_with(changes);
         state.forget_old_changes();
         let left: Vec<u64> = state.changes.keys().map(|id| id.0.0).take(2).collect();

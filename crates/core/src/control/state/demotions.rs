@@ -32,12 +32,14 @@ impl State {
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
         let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
+
         // A new change runs after these, and must not give leaders back to their brokers.
         for plan in self.queued_plans() {
             if let ChangeRequest::Demote { brokers, .. } = &plan.request {
                 demoted.extend(brokers);
             }
         }
+
         let lost_replicas = topology
             .map(|topology| self.replicas_to_return(topology))
             .unwrap_or_default();
@@ -60,6 +62,7 @@ impl State {
         let Some(change) = self.changes.get(&id) else {
             return;
         };
+
         let plan = Arc::clone(&change.plan);
         let by = change.by.clone();
         let is_done = change.status == ChangeStatus::Done;
@@ -76,11 +79,13 @@ impl State {
                     until: lasts.map(|lasts| record.at.plus(lasts)),
                     until_wall_ms,
                 };
+
                 for broker in brokers {
                     if *end != DemotionEnd::AfterWork || !self.demotions.contains_key(broker) {
                         self.demotions.insert(*broker, demotion.clone());
                     }
                 }
+
                 self.remember_orders(&plan);
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
@@ -110,12 +115,14 @@ impl State {
                 self.orders_before_demotion.insert(id, order.to_vec());
             }
         };
+
         for (id, original) in &mut self.original_orders {
             if original.replicas.first().is_some_and(is_demoted) {
                 remember(*id, &original.replicas);
                 original.replicas = with_demoted_last(&original.replicas, is_demoted);
             }
         }
+
         for moved in moved_partitions(plan) {
             let before_failover = self.original_orders.get(&moved.partition);
             remember(

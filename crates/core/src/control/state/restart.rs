@@ -31,9 +31,11 @@ impl State {
                 last_record_wall_ms: record.wall_ms,
             });
         }
+
         let Some(restart) = &mut self.restart else {
             return;
         };
+
         restart.last_record = self.head.index;
         restart.last_record_at = record.at;
         restart.last_record_wall_ms = record.wall_ms;

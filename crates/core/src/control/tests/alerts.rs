@@ -41,6 +41,7 @@ fn problem_raises_an_alert_if_it_lasts() {
         assert_eq!(active(&world).join("; "), expected, "{peers}");
     };
     let doubting = "n2 local-health 8\nn3 local-health 8\n";
+
     check(
         doubting,
         15,
@@ -54,6 +55,7 @@ fn problem_raises_an_alert_if_it_lasts() {
         15,
         "Ticket inc-4: the Tanist nodes cannot judge b1",
     );
+
     let split = "n2 sees b1 timed-out 4s sent 5s\n";
     check(
         split,
@@ -83,6 +85,7 @@ fn failing_new_connections_page_if_no_broker_accepts_any() {
         "",
         "one node alone may be the reason"
     );
+
     let one = "n2 cannot-connect b1\nn3 cannot-connect b1\n";
     assert_eq!(
         title_for(one),
@@ -94,6 +97,7 @@ fn failing_new_connections_page_if_no_broker_accepts_any() {
                n3 cannot-connect b2\n\
                n2 cannot-connect b3\n\
                n3 cannot-connect b3\n";
+
     assert_eq!(
         title_for(all),
         "Page connections: new connections to all brokers fail"
@@ -139,6 +143,7 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
         partition.leader = Some(BrokerId(2));
         partition.isr = [BrokerId(2)].into();
     }
+
     world.commit_for_seconds(15);
     assert_eq!(
         active(&world),
@@ -155,10 +160,12 @@ fn alert_names_the_leader_from_which_followers_do_not_copy() {
         partition.leader = Some(BrokerId(2));
         partition.isr = [BrokerId(2)].into();
     }
+
     world.live(Duration::from_secs(15));
     let cause = "Page cluster: 6 partitions refuse acks=all writes: b3 does not copy from b2";
     let known = "Information inc-4: b1 has crashed, and other brokers have taken over";
     assert_eq!(active(&world), [cause, known]);
+
     // The last broker dies, so no broker leads these partitions any more.
     world
         .topology
@@ -183,6 +190,7 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     };
     world.event(Event::LoginProblems(refused.clone()));
     world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
+
     // No node can judge the broker, and the login is the reason.
     world.peers_say("n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n");
     world.commit_for_seconds(8);
@@ -192,6 +200,7 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
         active(&world),
         ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]
     );
+
     let details = &world.controller.state().alerts["login"].details;
     assert_eq!(
         details.iter().filter(|detail| *detail == reason).count(),
@@ -234,6 +243,7 @@ fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
         active(&world),
         ["Ticket groups-stopped: billing has stopped"]
     );
+
     world.live(Duration::from_mins(7));
     assert_eq!(active(&world), [""; 0]);
 }
@@ -294,6 +304,7 @@ fn paused_tanist_pages_if_clients_notice_a_failure() {
         active(&world),
         ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]
     );
+
     world.commit_for_seconds(10);
     assert_eq!(
         active(&world),
@@ -320,6 +331,7 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
+
     world.live(Duration::from_mins(3));
     assert_eq!(
         active(&world),
@@ -328,6 +340,7 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr.insert(VICTIM);
     }
+
     world.live(Duration::from_mins(3));
     assert_eq!(active(&world), [""; 0]);
     let history = history(&world);
@@ -341,6 +354,7 @@ fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
         Some("inc-4 ended"),
         "{history:?}"
     );
+
     assert_eq!(
         history.iter().filter(|line| line.contains("ended")).count(),
         1,
@@ -362,6 +376,7 @@ fn alert_is_logged_by_followers_but_not_during_replay() {
         assert_eq!(world.kinds().last(), Some(&"alert"));
         world.warned
     };
+
     let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt it. \
                 Check the disk of n3. This alert ends after a day.";
     assert_eq!(warned_as(FOLLOWER), [line]);
@@ -382,6 +397,7 @@ fn leader_publishes_each_change_of_its_alerts_once() {
         .flatten()
         .map(|alert| alert.key.as_str())
         .collect();
+
     assert_eq!((world.notified.len(), keys.len()), (2, 1), "{keys:?}");
 }
 

@@ -71,6 +71,7 @@ impl World {
                     .keys()
                     .map(|id| (*id, size))
                     .collect();
+
                 let sent_at = self.now().at;
                 let reading = LogDirsReading {
                     broker,
@@ -81,6 +82,7 @@ impl World {
                 };
                 self.fact(Fact::LogDirs(reading));
             }
+
             self.pass(Duration::from_secs(2 - seconds));
         }
     }
@@ -131,6 +133,7 @@ fn change_is_recorded_once_its_plan_is_made() {
         matches!(status, ChangeStatus::AwaitingApproval { .. }),
         "{status:?}"
     );
+
     // An approval plans the request again, because a setting may have become dangerous meanwhile.
     world.ask_about_change(2, ChangeCommand::Approve { change: id });
     assert_eq!(world.answers.len(), 1);
@@ -189,6 +192,7 @@ fn repeated_request_returns_the_same_change() {
         world.ask_about_change(1, ChangeCommand::propose(balance()));
         world.plan_and_commit();
     }
+
     let (id, _) = world.change();
     let found: Vec<_> = world.answers.iter().map(|(_, answer)| answer).collect();
     let [
@@ -198,6 +202,7 @@ fn repeated_request_returns_the_same_change() {
     else {
         panic!("{found:?}")
     };
+
     assert_eq!([first.summary.id, second.summary.id], [Some(id); 2]);
 }
 
@@ -241,6 +246,7 @@ fn outdated_change_is_replaced_when_it_is_approved() {
             why: ChangeRefusal::ClusterChanged
         }
     );
+
     assert_eq!(
         changes.values().next_back().and_then(|new| new.replaces),
         Some(id)
@@ -248,6 +254,7 @@ fn outdated_change_is_replaced_when_it_is_approved() {
     let (_, OperatorResponse::Change(answer)) = &world.answers[1] else {
         panic!("{:?}", world.answers)
     };
+
     let (_, old_plan) = answer.replaces.as_ref().unwrap();
     assert_ne!(*old_plan, answer.plan);
 }
@@ -266,6 +273,7 @@ fn node_that_stops_leading_passes_the_request_on() {
     else {
         panic!("{:?}", world.answers)
     };
+
     assert_eq!(preview.summary.id, None);
 }
 
@@ -287,6 +295,7 @@ fn balanced(mode: Mode) -> World {
         from: ids([2, 1, 3]),
         to: ids([1, 2, 3]),
     };
+
     let plan = ChangePlan {
         request: balance(),
         risk: Risk::Reversible,
@@ -297,6 +306,7 @@ fn balanced(mode: Mode) -> World {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
+
     let at = world.controller.state().last_record_at;
     let requested = ChangeRecord::Requested {
         plan: Arc::new(plan),
@@ -308,6 +318,7 @@ fn balanced(mode: Mode) -> World {
         by_assistant: false,
         reason: None,
     };
+
     let record = record_of_n2(at, 0, TERM, Digest([0; 32]), Body::Change(requested));
     world
         .proposed

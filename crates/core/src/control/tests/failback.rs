@@ -34,6 +34,7 @@ fn failback_closes_the_incident() {
     let [(first, first_digest), (back, _)] = plans.as_slice() else {
         panic!("{:?}", world.kinds())
     };
+
     assert!(
         matches!(back.origin, Origin::Failback { .. }),
         "{:?}",
@@ -73,6 +74,7 @@ fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
         partition.replicas.push(BrokerId(4));
         partition.isr.remove(&VICTIM);
     }
+
     world.live(Duration::from_secs(15));
     assert_eq!(
         endings(&world),
@@ -104,6 +106,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
         .filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone()))
         .skip(1)
         .collect();
+
     let failback = Origin::Failback {
         broker: VICTIM,
         incident,
@@ -113,6 +116,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
         by: Actor::Tanist,
     };
     assert_eq!(origins, [failback, take_back], "there is one attempt");
+
     let moved = |origin: usize| {
         world
             .sent
@@ -125,6 +129,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
             .moves()[0]
             .clone()
     };
+
     assert_eq!(
         (moved(0).new_leader, moved(0).partitions.len()),
         (VICTIM, 1)
@@ -137,6 +142,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
         alert.title,
         "b1 cannot lead its partitions again, because other brokers do not copy from it"
     );
+
     // An operator has corrected the address.
     world.growing = all.into();
     world.request_body(1, RequestBody::Undo { incident });
@@ -160,9 +166,11 @@ fn cut_off_leader_must_show_that_followers_copy() {
             .unwrap()
             .suspicions
             .extend(suspicion.map(|suspicion| (suspicion, at)));
+
         world.live(Duration::from_secs(30));
         (endings(&world), waits(&world).contains(&"not copied"))
     };
+
     assert_eq!(
         failback_without_writes(None),
         (vec![Resolution::FailedBack], false)
@@ -198,6 +206,7 @@ fn late_failback_is_recorded_now_and_then() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
+
     world.live(Duration::from_secs(1));
     assert_eq!(waits(&world), ["not stable"]);
     // The broker is stable, but has not caught up.
@@ -209,6 +218,7 @@ fn late_failback_is_recorded_now_and_then() {
         waits(&world),
         ["not stable", "no eligible replica", "no eligible replica"]
     );
+
     assert_eq!(
         world
             .decisions()
@@ -247,6 +257,7 @@ fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
     let incident = world.first_incident();
     world.revive_as(UNSTABLE);
     world.request_and_commit(1, RequestBody::Undo { incident });
+
     let plan = *world
         .controller
         .state()
@@ -260,6 +271,7 @@ fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
     let refusal = RequestRefusal::OwnRequest {
         by: Person("ada".to_owned()),
     };
+
     let [
         _,
         (2, OperatorResponse::Refused(refused)),
@@ -268,6 +280,7 @@ fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
     else {
         panic!("{:?}", world.answers)
     };
+
     assert_eq!(*refused, refusal);
 }
 
@@ -287,6 +300,7 @@ fn incident_closes_if_its_broker_leaves_the_cluster() {
         partition.isr.remove(&VICTIM);
         partition.replicas.retain(|replica| *replica != VICTIM);
     }
+
     world.live(Duration::from_secs(2));
     assert_eq!(endings(&world), []);
     world.topology.brokers.remove(&VICTIM);
@@ -304,6 +318,7 @@ fn undo_is_refused_while_the_broker_is_out_of_sync() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
+
     world.live(Duration::from_secs(1));
     world.request_body(1, RequestBody::Undo { incident });
     world.request_body(
@@ -314,6 +329,7 @@ fn undo_is_refused_while_the_broker_is_out_of_sync() {
     );
     let all = world.topology.partitions.keys().copied().collect();
     let refused = OperatorResponse::Refused(RequestRefusal::NoPlan(NoPlan::NoEligibleReplica(all)));
+
     assert_eq!(
         world.answers,
         [

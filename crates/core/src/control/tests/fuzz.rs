@@ -84,6 +84,7 @@ fn reports() -> Vec<Value> {
         })
         .unwrap()
     };
+
     vec![report(PLAIN), report(&unreachable)]
 }
 
@@ -112,6 +113,7 @@ fn requests() -> Vec<Value> {
             reason: "a drill".parse().unwrap(),
         },
     ];
+
     let request = |body| OperatorRequest {
         id: RequestId(7),
         by: Person("ada".to_owned()),
@@ -206,6 +208,7 @@ fn damaged_snapshot_never_panics() {
         }
         lead_with(&bytes);
     });
+
     let document: Value = serde_json::from_slice(&whole).unwrap();
     let spoils = prop::collection::vec((any::<usize>(), hostile()), 1..4);
     proptest!(often(), |(spoils in spoils)| {

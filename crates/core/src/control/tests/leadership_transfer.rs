@@ -38,6 +38,7 @@ fn leader_without_controller_access_transfers_leadership() {
         why(&world),
         [(NodeId(2), UnfitToLead::ControllerUnreachable)]
     );
+
     world.read_back_for(Duration::from_secs(8));
     assert_eq!(
         world.transfers.len(),
@@ -82,6 +83,7 @@ fn node_that_recovers_first_does_not_get_the_leadership() {
             world.read_back_for(Duration::from_millis(250));
         }
     };
+
     let mut world = auto();
     world.peers_say("n2 local-health 4\nn3 local-health 4\n");
     stay_unhealthy(&mut world, 20);

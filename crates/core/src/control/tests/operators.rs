@@ -48,6 +48,7 @@ fn repeated_command_is_carried_out_once() {
         "{:?}",
         world.answers
     );
+
     let head = world.controller.state().head;
     let records = world.records.len();
     world.request_and_commit(7, pause());
@@ -59,6 +60,7 @@ fn repeated_command_is_carried_out_once() {
         "{:?}",
         world.answers
     );
+
     assert_eq!(
         (world.controller.state().head, world.records.len()),
         (head, records)
@@ -84,6 +86,7 @@ fn assistant_can_withdraw_its_suggestion() {
         1,
         "the same suggestion is recorded only once"
     );
+
     let change = *changes.keys().next().unwrap();
     let withdraw = || RequestBody::Change(ChangeCommand::Withdraw { change });
     world.request_and_commit(3, withdraw());
@@ -119,14 +122,17 @@ fn assistant_cannot_fill_the_audit_log_with_suggestions() {
                 RequestBody::Change(ChangeCommand::Withdraw { change }),
             );
         }
+
         answer
     };
+
     for number in 0..20 {
         assert!(
             matches!(suggest(1 + number), OperatorResponse::Change(_)),
             "suggestion {number}"
         );
     }
+
     assert_eq!(suggest(21), refused);
 }
 
@@ -186,6 +192,7 @@ fn pause_lasts_until_resume() {
             .iter()
             .all(|decision| matches!(decision.verdict, DecidedAction::DoNothing(_)))
     );
+
     world.request_and_commit(2, RequestBody::Resume);
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
@@ -215,6 +222,7 @@ fn copying(id: ChangeId) -> World {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
+
     let change = Change::new(
         Arc::new(plan),
         Person("ada".to_owned()).into(),
@@ -231,6 +239,7 @@ fn copying(id: ChangeId) -> World {
             ..change
         },
     );
+
     world
         .topology
         .partitions
@@ -262,6 +271,7 @@ fn pause_does_not_hide_that_kafka_copies_data() {
     else {
         panic!("{:?}", world.answers)
     };
+
     assert_eq!(
         (*copying, &view.summary.waits),
         (Some(id), &Some(ChangeWait::TanistPaused))
@@ -291,6 +301,7 @@ fn command_outcome_is_unknown_if_the_node_stops_leading() {
         "{:?}",
         replaced.answers
     );
+
     assert!(matches!(
         replaced.controller.role(),
         NodeRole::Leaderless(_)
@@ -332,6 +343,7 @@ fn maintenance_can_be_extended_and_ended_early() {
     {
         world.request_and_commit(u64::try_from(id).unwrap(), body);
     }
+
     let brokers = |answer: &OperatorResponse| match answer {
         OperatorResponse::Maintenance(all) => {
             format!("{:?}", all.keys().map(|id| id.0).collect::<Vec<_>>())
@@ -344,6 +356,7 @@ fn maintenance_can_be_extended_and_ended_early() {
         }
         other => format!("{other:?}"),
     };
+
     let answers: Vec<String> = world
         .answers
         .iter()
@@ -360,6 +373,7 @@ fn maintenance_can_be_extended_and_ended_early() {
             "b9 does not exist"
         ]
     );
+
     world.pass(Duration::from_secs(100));
     world.answers.clear();
     world.request_body(9, RequestBody::Maintenance);
@@ -377,6 +391,7 @@ fn pause_file_still_counts_if_its_node_stops_answering() {
             world.controller.state().pause_files,
             [(NodeId(3), file)].into()
         );
+
         // Reports are kept for less time than this.
         world.silent.insert(NodeId(3));
         world.kill();
@@ -465,6 +480,7 @@ fn approved_plan_runs() {
     );
     assert_eq!(world.sent.len(), 1);
     let kinds = world.kinds();
+
     assert_eq!(
         kinds
             .iter()
@@ -494,11 +510,13 @@ fn expired_plan_cannot_be_approved() {
             }
         )
     };
+
     assert!(
         world.records.iter().any(|record| withdrawn(&record.body)),
         "{:?}",
         world.kinds()
     );
+
     // While the broker is down, Tanist may ask again for approval of the same plan. The second
     // request then answers this new question.
     match world.answers.as_slice() {
@@ -506,6 +524,7 @@ fn expired_plan_cannot_be_approved() {
         [(1, first), (2, second)] => assert_eq!((first, second), (&expired(), &expired())),
         other => panic!("{other:?}"),
     }
+
     assert!(world.sent.is_empty());
 }
 
@@ -515,6 +534,7 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&tanist_model::ids::BrokerId(2));
     }
+
     world.report_topology();
     world.request_and_commit(1, approve(plan));
     let [
@@ -530,6 +550,7 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
     else {
         panic!("{:?}", world.answers)
     };
+
     assert_eq!(*meant, plan);
     assert_ne!(*by, plan);
     assert_eq!(
@@ -539,6 +560,7 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
             .collect::<Vec<_>>(),
         ["steps"]
     );
+
     assert!(world.sent.is_empty());
 }
 
@@ -548,6 +570,7 @@ fn approval_request_is_withdrawn_if_no_replica_can_lead() {
     for partition in world.topology.partitions.values_mut() {
         partition.isr = [VICTIM].into();
     }
+
     world.report_topology();
     world.pass_and_commit(Duration::from_millis(250));
     assert_eq!(
@@ -560,6 +583,7 @@ fn approval_request_is_withdrawn_if_no_replica_can_lead() {
     let [(1, OperatorResponse::Superseded { by: None, .. })] = &world.answers[..] else {
         panic!("{:?}", world.answers)
     };
+
     assert!(world.sent.is_empty());
 }
 
@@ -582,6 +606,7 @@ fn failback_plan_is_withdrawn_if_broker_is_unstable_again() {
     let [plan] = pending_approvals(&world)[..] else {
         panic!("{:?}", world.kinds())
     };
+
     assert_eq!(withdrawn(&world), []);
     world.revive_as(UNSTABLE);
     world.pass_and_commit(Duration::from_millis(250));
@@ -606,6 +631,7 @@ fn undo_waits_for_approval_even_if_the_broker_is_unstable() {
         "{:?}",
         world.answers
     );
+
     world.live(Duration::from_secs(1));
     assert_eq!(
         (pending_approvals(&world).len(), withdrawn(&world)),
@@ -650,6 +676,7 @@ fn rejected_plan_does_not_ask_for_approval_again() {
         "{:?}",
         world.answers
     );
+
     assert!(
         !pending_approvals(&world).contains(&plan),
         "{:?}",
@@ -695,6 +722,7 @@ fn needing_two() -> (World, PlanDigest) {
         leader: NodeId(2),
         term: Term(TERM.0 + 1),
     }));
+
     world.event(Event::Role(NodeRole::Leader(Term(TERM.0 + 2))));
     world.commit();
     assert_eq!(pending_approvals(&world), [plan], "{:?}", world.kinds());
@@ -713,6 +741,7 @@ fn second_approval_must_come_from_another_person() {
             OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 }
         )]
     );
+
     world.ask_as("ada", 2, approve(plan));
     let again = RequestRefusal::AlreadyApproved {
         by: Person("ada".to_owned()),
@@ -726,6 +755,7 @@ fn second_approval_must_come_from_another_person() {
         "{:?}",
         world.answers
     );
+
     assert_eq!(world.sent.len(), 1);
 }
 
@@ -746,6 +776,7 @@ fn simultaneous_approvals_both_count() {
         "{:?}",
         two.answers
     );
+
     assert_eq!(two.sent.len(), 1);
 
     let (mut one, plan) = awaiting_approval();
@@ -758,6 +789,7 @@ fn simultaneous_approvals_both_count() {
         "{:?}",
         one.answers
     );
+
     assert!(
         matches!(one.answers[0], (1, OperatorResponse::Done { .. })),
         "{:?}",
@@ -792,6 +824,7 @@ fn record_of_another_operator_does_not_confirm_a_command() {
     let mut world = World::leading(impatient(Mode::Auto));
     world.ask_as("bob", 1, pause());
     let bobs = std::mem::take(&mut world.proposed);
+
     // The leader stops waiting for this record, but Raft commits it later.
     world.pass(Duration::from_secs(11));
     world.proposed.clear();

@@ -30,6 +30,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
     let [sent] = world.sent.as_slice() else {
         panic!("{:?}", world.sent)
     };
+
     assert_eq!((sent.term, sent.step.number), (TERM, 1));
     assert!(
         matches!(
@@ -39,6 +40,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
         "{:?}",
         sent.step.action
     );
+
     assert!(sent.within <= PLAN_VALID_FOR);
     assert_eq!(
         world.kinds(),
@@ -50,6 +52,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
             "decided"
         ]
     );
+
     let state = world.controller.state();
     assert_eq!(
         state
@@ -59,6 +62,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
             .collect::<Vec<_>>(),
         [VICTIM]
     );
+
     assert_eq!((state.intents.len(), state.original_orders.len()), (1, 6));
 }
 
@@ -88,12 +92,14 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
         else {
             panic!("{:?}", outcome.steps)
         };
+
         let not = not
             .iter()
             .map(|(why, set)| (*why, set.len()))
             .collect::<Vec<_>>();
         (outcome.status, done.len(), not)
     };
+
     assert_eq!(end(0), (OutcomeStatus::Done, 6, vec![]));
     assert_eq!(
         end(2),
@@ -103,6 +109,7 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
             vec![(StepRefusal::NotConfirmed, 2)]
         )
     );
+
     assert_eq!(
         end(6),
         (
@@ -141,6 +148,7 @@ fn read_back_as(
         world.commit();
         world.pass_and_commit(Duration::from_millis(250));
     }
+
     world
         .outcomes()
         .iter()
@@ -162,6 +170,7 @@ fn change_seen_by_one_of_two_brokers_is_not_verified() {
         read_back_as(both, SECOND),
         [(OutcomeStatus::Done, Some(FailoverStage::Verified))]
     );
+
     // Kafka has confirmed the change, so the other broker will show it.
     assert_eq!(read_back_as(one_lags, SECOND * 29), []);
     assert_eq!(
@@ -246,6 +255,7 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
             .filter(|decision| matches!(decision.verdict, DecidedAction::Act { .. }))
             .count()
     };
+
     assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
     world.tick_after(Duration::from_millis(300));
     world.commit();
@@ -271,6 +281,7 @@ fn only_auto_mode_sends_a_plan_without_approval() {
             world.controller.state().intents.len(),
         )
     };
+
     let (auto, sent, intents) = verdict(Mode::Auto);
     assert!(matches!(auto, DecidedAction::Act { .. }), "{auto:?}");
     assert_eq!((sent, intents), (1, 1));
@@ -285,6 +296,7 @@ fn only_auto_mode_sends_a_plan_without_approval() {
         ),
         "{approve:?}"
     );
+
     assert_eq!((sent, intents), (0, 0));
     let (observe, sent, intents) = verdict(Mode::Observe);
     assert!(matches!(observe, DecidedAction::WouldAct), "{observe:?}");
@@ -331,6 +343,7 @@ fn expired_intent_is_extended_before_the_next_step() {
     world.peers_say(GONE);
     world.done();
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
+
     // The first step is verified before the next one.
     world.read_back();
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
@@ -379,11 +392,13 @@ fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
             change,
             reason: "no".parse().unwrap(),
         };
+
         world.request_and_commit(3, RequestBody::Change(reject));
         world.request_and_commit(4, RequestBody::Resume);
         world.kill_and_commit();
         world
     };
+
     let own = maintained(VICTIM);
     assert!(
         own.sent.is_empty() && own.decisions().is_empty(),
@@ -398,6 +413,7 @@ fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
         .iter()
         .map(|moved| moved.new_leader)
         .collect();
+
     assert_eq!(to, [BrokerId(3)]);
     let choices = &target.decisions()[0].plan.as_ref().unwrap().choices;
     let unfit = |candidate: &Candidate| {

@@ -54,6 +54,7 @@ fn only_the_leader_requests_log_ends() {
             .filter(|probe| matches!(probe, ProbeRequest::Offsets { .. }))
             .count()
     };
+
     assert_eq!(asked(None), 1);
     assert_eq!(asked(Some(FOLLOWER)), 0);
 }
@@ -103,6 +104,7 @@ fn unanswered_topology_request_is_repeated_for_a_second() {
         [0, 1],
         "the second request goes to other brokers"
     );
+
     world.tick_after(Duration::from_millis(600));
     let asked = world.topology_requests.len();
     world.peers_say(SEEN_FOR_LONG);

@@ -27,6 +27,7 @@ fn check(fixture: &str, later: &str, expected: Expect) {
             format!("{status:?}")
         }
     };
+
     let steps: Vec<String> = outcome
         .steps
         .iter()
@@ -51,6 +52,7 @@ fn failover_by_kafka_does_not_count_as_a_sent_step() {
         &format!("{PLAIN}{fenced}"),
         expect!["NotDone: not sent"],
     );
+
     // Only Tanist reorders replicas.
     check(
         &fixture,
@@ -84,6 +86,7 @@ fn elections_are_judged_by_the_current_leaders() {
         "p0 led b2 of 2,3,1 isr 2,3\n",
         expect!["Partial: done 1 not 5"],
     );
+
     let all = "p0..p2 led b2 of 2,3,1 isr 2,3\np3..p5 led b3 of 3,2,1 isr 2,3\n";
     elections(all, expect!["Partial: done 3 not 3"]);
 }
@@ -100,6 +103,7 @@ fn unregister_step_is_done_if_the_broker_is_unregistered() {
         &format!("{topology}broker b1 fenced\n"),
         expect!["NotDone: not sent"],
     );
+
     check(
         &alone,
         &format!("{topology}broker b1 unregistered\n"),

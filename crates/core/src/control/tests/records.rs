@@ -48,6 +48,7 @@ fn state_survives_encoding_and_decoding() {
         ),
         (1, 1, 2)
     );
+
     let bytes = state.encode_snapshot().unwrap();
     assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
     assert!(State::decode_snapshot(&bytes[1..]).is_err());
@@ -103,6 +104,7 @@ fn reason_for_not_acting_is_recorded_again_after_a_minute() {
     );
     world.commit_for_seconds(15);
     let again = repetitions(&world);
+
     assert_eq!(
         (world.decisions().len(), again.len()),
         (1, 1),
@@ -145,6 +147,7 @@ fn expired_cool_down_is_dropped_by_the_next_record() {
             .values()
             .any(|record| record.cool_down.is_some())
     );
+
     world.skip(Duration::from_secs(2));
     world.request_and_commit(2, RequestBody::Resume);
     assert!(
@@ -169,6 +172,7 @@ fn loss_and_return_of_metadata_are_each_logged_once() {
         world.fact(blind.clone());
         world.tick_after(Duration::from_secs(1));
     }
+
     let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is running, \
                    and that this node can reach its addresses";
     assert_eq!(world.warned, [warning]);

@@ -107,6 +107,7 @@ fn second_call_is_refused_or_takes_over() {
         seen,
         step: RestartStep::RunCommands([B1].into()),
     };
+
     assert_eq!(world.send_restart(late), refused(RestartRefusal::OutOfDate));
 }
 
@@ -180,6 +181,7 @@ fn new_restart_waits_for_the_command_of_a_cancelled_one() {
             options,
         })
         .unwrap();
+
     world.advance(RestartStep::RunCommands([B1].into()));
     world.send_restart(RestartCommand::Cancel).unwrap();
     world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
@@ -192,6 +194,7 @@ fn new_restart_waits_for_the_command_of_a_cancelled_one() {
         world.send_restart(begin()),
         refused(RestartRefusal::CommandMayRun(B1))
     );
+
     world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
     assert_eq!(world.send_restart(begin()), Ok(()));
 }
@@ -208,6 +211,7 @@ fn restart_needs_a_tanist_that_may_move_leaders() {
         world.restart().status,
         RestartStatus::Stopped(RestartStop::MayNotAct)
     );
+
     assert_eq!(
         world.send_restart(resume()),
         refused(RestartRefusal::Paused)
@@ -227,6 +231,7 @@ fn rejected_demotion_stops_the_restart() {
             reason: "no".parse().unwrap(),
         }),
     );
+
     assert_eq!(
         world.restart().status,
         RestartStatus::Stopped(RestartStop::NotDemoted(change))

@@ -48,6 +48,7 @@ fn expired_first_step_does_not_count_as_an_attempt() {
         StepStatus::NotSent(NotSentReason::Expired)
     );
     assert!(outcome.changed_nothing());
+
     assert_eq!(
         world
             .controller
@@ -100,6 +101,7 @@ fn controller_election_delays_a_failback() {
         "{:?}",
         world.kinds()
     );
+
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -116,6 +118,7 @@ fn refused_failback_is_retried() {
     let tries = world.outcomes().len() - before;
     assert!((4..=9).contains(&tries), "{tries} tries in 40 s");
     world.live(Duration::from_secs(60));
+
     assert_eq!(
         world.statuses().last(),
         Some(&OutcomeStatus::Done),
@@ -141,6 +144,7 @@ fn partly_done_failback_does_not_use_up_attempts() {
         }
         world.read_back_for(Duration::from_millis(250));
     }
+
     let parts = world.statuses().split_off(before);
     assert_eq!(
         parts,
@@ -161,6 +165,7 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
         }
         world.read_back_for(Duration::from_millis(250));
     }
+
     let unknown = world.statuses().split_off(before);
     assert_eq!(
         unknown,
@@ -172,6 +177,7 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
         (30..45).contains(&rests[0]) && (60..75).contains(&rests[1]),
         "tried at second {tried:?}"
     );
+
     world.live(Duration::from_secs(150));
     assert_eq!(
         world.statuses().last(),
@@ -199,9 +205,11 @@ fn plan_waits_briefly_for_late_log_ends() {
         } else {
             world.pass(Duration::from_millis(500));
         }
+
         world.commit();
         world.decisions()[0].plan.as_ref().unwrap().choices[0].chosen
     };
+
     assert_eq!(chosen(true), Some(BrokerId(2)));
     assert_eq!(chosen(false), Some(BrokerId(3)));
 }
@@ -236,6 +244,7 @@ fn leader_waits_after_planning_for_a_large_cluster() {
         .topology
         .partitions
         .extend((6..20_000).map(|number| (partition(number), one.clone())));
+
     world.late_ends = [BrokerId(2)].into();
     world.live(Duration::from_secs(2));
     world.kill();

@@ -45,6 +45,7 @@ fn reversible_plan_runs_without_waiting_for_the_review() {
         "{:?}",
         world.kinds()
     );
+
     assert_eq!(
         newest(&world),
         (
@@ -81,12 +82,14 @@ fn failback_under(
         world.review(answer);
         world.commit();
     }
+
     world.live(Duration::from_secs(1));
     world.revive();
     world.live(Duration::from_secs(6));
     if let Some(answer) = failback {
         world.review(answer);
     }
+
     // No records arrive, so the check of the copies takes its full five seconds.
     world.live(Duration::from_secs(7));
     world
@@ -108,6 +111,7 @@ fn failback_waits_for_the_review() {
         "approval",
         "it doubts the failover"
     );
+
     let mut silent = failback(None, None);
     assert!(
         !silent.kinds().contains(&"closed"),
@@ -200,11 +204,13 @@ fn with_rules_a_change_runs_only_if_the_model_agrees() {
             Some(HoldReason::RulesUnchecked(NoReview::Off)),
         ),
     ];
+
     for (review, answer, expected) in cases {
         let mut world = harmless_change(review);
         if let Some(answer) = answer {
             world.review(answer);
         }
+
         world.live(Duration::from_secs(20));
         let doubt = if let ChangeStatus::AwaitingApproval { doubt, .. } = world.change().1 {
             doubt
@@ -308,6 +314,7 @@ fn broken_rule_holds_a_failback_but_no_failover() {
             .flatten()
             .any(|alert| alert.key == "rule-inc-4")
     };
+
     let failover_breaks = run(Some(breaks_rule()), approves());
     assert!(
         has_ticket(&failover_breaks) && failover_breaks.kinds().contains(&"closed"),
@@ -322,6 +329,7 @@ fn broken_rule_holds_a_failback_but_no_failover() {
             Some(ReviewOutcome::Hold(HoldReason::BreaksRule))
         )
     );
+
     assert!(!has_ticket(&failback_breaks));
     let mut silent = run(None, None);
     silent.live(Duration::from_secs(25));

@@ -35,6 +35,7 @@ fn status_shows_the_running_plan_and_its_outcome() {
     let Some(IncidentState::InFlight(plan)) = last(&mut world) else {
         panic!("{:?}", last(&mut world))
     };
+
     for _ in 0..20 {
         world.live(Duration::from_millis(500));
         if let Some(IncidentState::Executed {
@@ -46,6 +47,7 @@ fn status_shows_the_running_plan_and_its_outcome() {
             return;
         }
     }
+
     panic!("{:?}", last(&mut world));
 }
 
@@ -81,6 +83,7 @@ fn status_shows_the_leaders_policy_and_that_of_each_node() {
         (view.mode, Some(view.policy)),
         (Mode::Approve, world.controller.state().policy)
     );
+
     // Another leader brings its own settings.
     let other = policy(Mode::Auto);
     let record = record_of_n2(
@@ -92,6 +95,7 @@ fn status_shows_the_leaders_policy_and_that_of_each_node() {
             settings: other.settings(),
         },
     );
+
     let entry = to_canonical_bytes(&record).unwrap();
     world.event(Event::Committed {
         index: RaftIndex(1000),

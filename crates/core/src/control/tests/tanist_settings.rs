@@ -48,6 +48,7 @@ fn observing_trio_acts_after_an_approved_change_of_the_mode() {
     let (_, view) = change(ask(&mut world, ChangeCommand::Approve { change: id }));
     assert_eq!(view.summary.status, ChangeStatus::Done);
     assert_eq!(world.controller.mode(), Mode::Auto);
+
     let policy = world
         .records
         .iter()
@@ -58,6 +59,7 @@ fn observing_trio_acts_after_an_approved_change_of_the_mode() {
             }
             _ => None,
         });
+
     let (policy, digest) = policy.unwrap();
     assert_eq!(
         (policy.mode, policy.digest()),
@@ -102,6 +104,7 @@ fn assistants_cannot_suggest_what_people_may_do() {
         },
         reason: None,
     };
+
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
     assert_eq!(ask(&mut world, suggestion), refusal);
 }
@@ -138,6 +141,7 @@ fn settings_can_ask_for_the_approval_of_a_second_person() {
         ask(&mut world, ChangeCommand::Approve { change: id }),
         OperatorResponse::Refused(refusal)
     );
+
     world.ask_as(
         "bob",
         9,
@@ -159,6 +163,7 @@ fn two_people_approve_what_an_assistant_suggests_if_the_settings_ask_for_a_secon
     let ChangeCommand::Propose { request, .. } = set("act.mode", "auto") else {
         panic!("not a request")
     };
+
     let (id, _) = change(ask(
         &mut world,
         ChangeCommand::Suggest {
@@ -175,5 +180,6 @@ fn two_people_approve_what_an_assistant_suggests_if_the_settings_ask_for_a_secon
         );
         world.commit();
     }
+
     assert_eq!(world.controller.mode(), Mode::Auto);
 }

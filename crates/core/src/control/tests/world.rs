@@ -143,6 +143,7 @@ impl World {
             isolate_after: None,
             pause_file: PauseFile::Absent,
         };
+
         let mut topology = parse(seen_topology).0.topology.as_ref().clone();
         topology.cluster = ClusterId("calm".to_owned());
         let mut world = Self {
@@ -180,6 +181,7 @@ impl World {
             controller_reachable: true,
             transfers: Vec::new(),
         };
+
         world.poll();
         world.pass(Duration::from_secs(5));
         world
@@ -343,10 +345,12 @@ impl World {
                 outcome,
             });
         }
+
         if self.poll_due <= self.ms {
             self.poll_due = self.ms + 1000;
             self.poll();
         }
+
         self.receive_reports();
     }
 
@@ -377,6 +381,7 @@ impl World {
                 offset,
                 leader_epoch: Some(known.leader_epoch),
             };
+
             let log_ends: BTreeMap<_, _> = self
                 .topology
                 .partitions
@@ -391,6 +396,7 @@ impl World {
                 log_ends,
                 high_watermarks,
             }));
+
             if self.log_dirs_read.insert(broker) {
                 let dir = LogDirState {
                     path: "/data".into(),
@@ -401,6 +407,7 @@ impl World {
                 let dirs = vec![dir];
                 let replica_bytes = BTreeMap::new();
                 let replica_dirs = BTreeMap::new();
+
                 self.fact(Fact::LogDirs(LogDirsReading {
                     broker,
                     sent_at,
@@ -410,6 +417,7 @@ impl World {
                 }));
             }
         }
+
         self.metadata_lag();
     }
 
@@ -454,6 +462,7 @@ impl World {
                 let since = Duration::from_millis(self.ms - self.peers_since);
                 broker.last_success_sent_ago = broker.last_success_sent_ago.map(|ago| ago + since);
             }
+
             let report = PeerReport {
                 controller_ok_ago: report.reaches_controller.then_some(Duration::ZERO),
                 report,
@@ -465,6 +474,7 @@ impl World {
                 history_rebuilt: self.rebuilt.contains(&from),
                 record_version: RECORD_VERSION,
             };
+
             self.event(Event::Reported { from, report });
         }
     }
@@ -521,6 +531,7 @@ impl World {
         {
             partition.isr.insert(VICTIM);
         }
+
         self.fact(Fact::Connection {
             broker: VICTIM,
             listener: path(),

@@ -31,6 +31,7 @@ pub fn place_replicas(
     };
     let mut search = Search::new(cluster, &new, &limits, SmallLoads::Count);
     let existing = cluster.partitions.len();
+
     match placement {
         Placement::NewPartitions {
             replication_factor, ..
@@ -57,6 +58,7 @@ pub fn place_replicas(
         }
         Placement::Drain { broker } => search.drain(*broker)?,
     }
+
     Ok(search.into_balance())
 }
 
@@ -86,6 +88,7 @@ impl Search<'_> {
             .iter()
             .filter_map(partition)
             .filter(|partition| !partition.movable);
+
         refuse_if_any(
             fixed.map(|partition| partition.id).collect(),
             PlacementRefusal::NotMovable,
@@ -101,6 +104,7 @@ impl Search<'_> {
             broker.usable = false;
             broker.may_lead = false;
         }
+
         let partitions = self.positions_of(|position| {
             self.partitions
                 .get(position)
@@ -111,10 +115,12 @@ impl Search<'_> {
             .iter()
             .map(|partition| partition.original.len())
             .collect();
+
         let size = |partition: usize| sizes.get(partition).copied().unwrap_or(0);
         for partition in &partitions {
             self.remove(*partition, drained);
         }
+
         self.place(partitions.clone(), size, Spread::ByLoad)?;
         for partition in partitions {
             if self
@@ -125,6 +131,7 @@ impl Search<'_> {
                 self.choose_leader(partition, &[]);
             }
         }
+
         Ok(())
     }
 
@@ -144,6 +151,7 @@ impl Search<'_> {
         partitions.sort_by_key(|partition| Reverse(bytes(partition)));
         let mut added = vec![0_usize; self.brokers.len()];
         let mut without_place = Vec::new();
+
         for partition in &partitions {
             let factor = replication_factor(*partition);
             while let Some(found) = self
@@ -163,10 +171,12 @@ impl Search<'_> {
                         brokers,
                     });
                 }
+
                 let Some(target) = self.best_new_host(*partition, &added, spread) else {
                     without_place.push(found.source.id);
                     break;
                 };
+
                 let replicas = found.replicas.iter().copied().chain([target]).collect();
                 self.set_replicas(*partition, replicas);
                 if let Some(count) = added.get_mut(target) {
@@ -174,6 +184,7 @@ impl Search<'_> {
                 }
             }
         }
+
         refuse_if_any(without_place, PlacementRefusal::TooLittleDisk)?;
         let loses_racks = |partition: &usize| {
             let partition = self.partitions.get(*partition)?;
@@ -181,6 +192,7 @@ impl Search<'_> {
             let wanted = racks(&partition.original).min(partition.replicas.len());
             (racks(&partition.replicas) < wanted).then_some(partition)
         };
+
         // If brokers in another rack were usable, only their disks were too full.
         let lacks_disk = |partition: &&Partition<'_>| {
             let used = self.racks(&partition.replicas);
@@ -192,6 +204,7 @@ impl Search<'_> {
             .iter()
             .filter_map(loses_racks)
             .partition(lacks_disk);
+
         let ids = |partitions: Vec<&Partition<'_>>| {
             partitions
                 .iter()
@@ -212,6 +225,7 @@ impl Search<'_> {
             .iter()
             .enumerate()
             .filter(|(host, _)| self.may_host(partition, *host));
+
         let rate = |(host, broker): (usize, &Broker)| {
             let count = added.get(host).copied().unwrap_or(0);
             let more = self.penalty(broker.load + load) - self.penalty(broker.load);
@@ -229,6 +243,7 @@ impl Search<'_> {
                 host,
             )
         };
+
         hosts.map(rate).min().map(|(.., host)| host)
     }
 
@@ -253,6 +268,7 @@ impl Search<'_> {
         let Some(found) = self.partitions.get(partition) else {
             return;
         };
+
         let rate = |(position, broker): (usize, &usize)| {
             let leadership = found.leadership();
             let load = if position == 0 {
@@ -268,6 +284,7 @@ impl Search<'_> {
                 *broker,
             )
         };
+
         let able = found
             .replicas
             .iter()
@@ -300,10 +317,12 @@ impl Search<'_> {
                     Reverse(*follower),
                 )
             };
+
             let Some((.., Reverse(follower))) = found.replicas.iter().skip(1).map(rate).max()
             else {
                 return;
             };
+
             self.remove(partition, follower);
         }
     }
@@ -333,6 +352,7 @@ fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<Pl
             .fold(0, |sum: u64, placed| sum.saturating_add(value(placed)))
             / count
     };
+
     let bytes = mean(|placed| placed.bytes);
     let bytes_in_per_sec = mean(|placed| placed.bytes_in_per_sec);
     let with_load = |partition: &PlacedPartition| {
@@ -347,6 +367,7 @@ fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<Pl
             partition.clone()
         }
     };
+
     new.iter().map(with_load).collect()
 }
 

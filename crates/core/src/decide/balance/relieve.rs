@@ -57,10 +57,12 @@ impl Search<'_> {
             } else {
                 self.target + above / 4 * 3
             };
+
             let before = self.excess_load(goals);
             for (broker, steps) in self.steps(level, scope) {
                 self.relieve(broker, steps, level, scope);
             }
+
             let after = self.excess_load(goals);
             let is_stuck = is_last && before - before / 50 <= after;
             if after == 0 || (is_stuck && !self.exchange(scope)) {
@@ -94,6 +96,7 @@ impl Search<'_> {
                 *entry = Some(slot);
             }
         }
+
         let mut steps: Vec<(usize, Vec<Step>)> = full
             .into_iter()
             .map(|broker| (broker, Vec::new()))
@@ -122,6 +125,7 @@ impl Search<'_> {
                 }
             }
         }
+
         steps
     }
 
@@ -137,6 +141,7 @@ impl Search<'_> {
             .collect();
         ranked.sort_unstable_by(|one, other| other.cmp(one));
         let mut hosts = Vec::new();
+
         for (count, (_, Reverse(step))) in ranked.into_iter().enumerate() {
             let load = self.load(broker);
             let missed: Vec<Goal> = goals
@@ -150,6 +155,7 @@ impl Search<'_> {
             if scope == Scope::Replicas && count % STEPS_PER_HOSTS == 0 {
                 hosts = self.hosts(&missed);
             }
+
             // The steps before this one may have solved what this one is for.
             if self.effect(broker, step, level, goals) != 0 {
                 let best = self.choices(broker, step, &hosts).into_iter().max();
@@ -168,6 +174,7 @@ impl Search<'_> {
         else {
             return 0;
         };
+
         let (moved, copied) = match step {
             Step::Lead(_) if position != 0 => return 0,
             Step::Lead(_) => (partition.leadership(), 0),
@@ -181,6 +188,7 @@ impl Search<'_> {
             .iter()
             .map(|goal| moved.of(*goal).min((load.of(*goal) - level).max(0)))
             .sum();
+
         let total: i64 = Goal::ALL.iter().map(|goal| moved.of(*goal)).sum();
         // The scale keeps small differences.
         useful.saturating_mul(1 << 20) / (copied + (total - useful) + COST_OF_A_CHANGE)
@@ -199,6 +207,7 @@ impl Search<'_> {
         let Some(position) = found.position(broker) else {
             return Vec::new();
         };
+
         let gain = |to: usize, load: Load| Some((self.gain(broker, to, load)?, Reverse(to)));
         match step {
             Step::Lead(_) if position != 0 => Vec::new(),
@@ -225,6 +234,7 @@ impl Search<'_> {
         let Some(found) = self.partitions.get(step.partition()) else {
             return;
         };
+
         let mut replicas = found.replicas.clone();
         match step {
             Step::Lead(_) => {
@@ -239,6 +249,7 @@ impl Search<'_> {
                 .filter(|replica| **replica == broker)
                 .for_each(|replica| *replica = to),
         }
+
         self.set_replicas(step.partition(), replicas);
     }
 
@@ -248,6 +259,7 @@ impl Search<'_> {
         if self.tries_left == 0 {
             return false;
         }
+
         let hosts: Vec<usize> = (0..self.brokers.len()).collect();
         let steps: BTreeMap<usize, Vec<Step>> = self.steps(-1, scope).into_iter().collect();
         let mut full: Vec<usize> = hosts.clone();
@@ -262,6 +274,7 @@ impl Search<'_> {
                 {
                     continue;
                 }
+
                 for (gain, Reverse(host)) in self.choices(broker, *first, &hosts) {
                     let before = self
                         .partitions
@@ -283,15 +296,18 @@ impl Search<'_> {
                             }
                         }
                     }
+
                     self.set_replicas(first.partition(), before.unwrap_or_default());
                 }
             }
+
             if let Some((_, first, host, second, to)) = best {
                 self.take(broker, first, host);
                 self.take(host, second, to);
                 changed = true;
             }
         }
+
         changed
     }
 
@@ -322,6 +338,7 @@ impl Search<'_> {
         let Some(source) = found.replicas.get(position) else {
             return false;
         };
+
         let others = || {
             found
                 .replicas

@@ -39,6 +39,7 @@ impl Search<'_> {
         if used.len() == found.replicas.len() || racks.is_subset(&used) {
             return None;
         }
+
         let shares_rack = |broker: &&usize| {
             found
                 .replicas
@@ -49,6 +50,7 @@ impl Search<'_> {
         };
         let is_new_rack = |host: &usize| self.rack(*host).is_some_and(|rack| !used.contains(&rack));
         let new_racks: Vec<usize> = hosts.iter().copied().filter(is_new_rack).collect();
+
         let best_of = |broker: &usize| {
             let (gain, host) = self
                 .choices(*broker, Step::Move(partition), &new_racks)
@@ -62,6 +64,7 @@ impl Search<'_> {
             .filter(shares_rack)
             .filter_map(best_of)
             .max();
+
         best.map(|(_, Reverse(broker), Reverse(host))| (broker, host))
     }
 
@@ -86,6 +89,7 @@ impl Search<'_> {
                 .filter(|broker| excess(self, **broker) != 0);
             replicas.extend(full.map(|broker| (Reverse(found.source.bytes), partition, *broker)));
         }
+
         replicas.sort_unstable();
         for (Reverse(bytes), partition, broker) in replicas
             .into_iter()
@@ -94,6 +98,7 @@ impl Search<'_> {
             if excess(self, broker) == 0 {
                 continue;
             }
+
             if let Some((_, Reverse(host))) = self
                 .choices(broker, Step::Move(partition), hosts)
                 .into_iter()

@@ -24,6 +24,7 @@ impl Search<'_> {
         if is_better || balance.moves.iter().any(|moved| moved.repairs.is_some()) {
             return balance;
         }
+
         let unchanged = |goal: GoalProgress| GoalProgress {
             after_percent: goal.before_percent,
             ..goal
@@ -51,6 +52,7 @@ impl Search<'_> {
                     after_percent,
                 })
             });
+
         let goals = goals.collect();
         let oversized = self.partitions.iter().flat_map(|partition| {
             let of_goal = |goal| {
@@ -63,6 +65,7 @@ impl Search<'_> {
             };
             Goal::ALL.into_iter().filter_map(of_goal)
         });
+
         let oversized = oversized.collect();
         Balance {
             moves: self.ordered_moves(),
@@ -82,6 +85,7 @@ impl Search<'_> {
             })
             .collect();
         changes.sort_by_key(|(copied_bytes, partition, _)| (Reverse(*copied_bytes), *partition));
+
         for (_, partition, change) in changes {
             let stays_within_limit = |(broker, added): &(usize, Load)| {
                 let load = self.load(*broker);
@@ -107,6 +111,7 @@ impl Search<'_> {
         for (broker, load) in self.brokers.iter_mut().zip(&self.start) {
             broker.load = *load;
         }
+
         let rate = |search: &Self, change: &NewReplicas| {
             let gain: i64 = change
                 .effect
@@ -118,6 +123,7 @@ impl Search<'_> {
                 rough(gain / cost(change.result.copied_bytes)),
             )
         };
+
         let mut waiting: BinaryHeap<((bool, i64), Reverse<usize>)> = changes
             .iter()
             .enumerate()
@@ -128,6 +134,7 @@ impl Search<'_> {
             let Some(change) = changes.get(position) else {
                 continue;
             };
+
             // The moves before this one changed the loads. If another move is better now, this one
             // waits.
             let now = (rate(self, change), Reverse(position));
@@ -135,13 +142,16 @@ impl Search<'_> {
                 waiting.push(now);
                 continue;
             }
+
             for (broker, load) in &change.effect {
                 if let Some(broker) = self.brokers.get_mut(*broker) {
                     broker.load = broker.load + *load;
                 }
             }
+
             order.push(change.result.clone());
         }
+
         order
     }
 
@@ -155,6 +165,7 @@ impl Search<'_> {
         if partition.replicas == partition.original {
             return None;
         }
+
         let ids = |replicas: &[usize]| {
             replicas
                 .iter()
@@ -167,6 +178,7 @@ impl Search<'_> {
             .iter()
             .filter(|broker| !partition.original.contains(broker))
             .count();
+
         let copies = if partition.original.is_empty() {
             0
         } else {
@@ -178,12 +190,14 @@ impl Search<'_> {
             .shares()
             .map(|(broker, load)| (broker, Load::default() - load));
         let mut effect: Vec<(usize, Load)> = Vec::with_capacity(4);
+
         for (broker, load) in partition.shares().chain(lost) {
             match effect.iter_mut().find(|(other, _)| *other == broker) {
                 Some((_, sum)) => *sum = *sum + load,
                 None => effect.push((broker, load)),
             }
         }
+
         let result = ReplicaMove {
             partition: partition.source.id,
             old: ids(&partition.original),

@@ -121,6 +121,7 @@ impl<'a> Search<'a> {
                 follower: Load::default(),
             });
         }
+
         let scales = Scales::new(&brokers, &partitions, small_loads);
         for partition in &mut partitions {
             scales.apply(partition);
@@ -135,6 +136,7 @@ impl<'a> Search<'a> {
                 }
             }
         }
+
         let fullest = |goal: Goal| {
             brokers
                 .iter()
@@ -166,17 +168,20 @@ impl<'a> Search<'a> {
         let Some(partition) = self.partitions.get_mut(partition) else {
             return;
         };
+
         for (broker, load) in partition.shares() {
             if let Some(broker) = self.brokers.get_mut(broker) {
                 broker.load = broker.load - load;
             }
         }
+
         let before = std::mem::replace(&mut partition.replicas, replicas);
         for (broker, load) in partition.shares() {
             if let Some(broker) = self.brokers.get_mut(broker) {
                 broker.load = broker.load + load;
             }
         }
+
         let bytes = partition.source.bytes;
         let is_copy = |broker: &&usize| !partition.original.contains(broker);
         for gone in before
@@ -189,6 +194,7 @@ impl<'a> Search<'a> {
                 broker.free_bytes = broker.free_bytes.saturating_add(bytes);
             }
         }
+
         for added in partition
             .replicas
             .iter()
@@ -401,6 +407,7 @@ fn brokers(
             excess_bytes: 0,
         }
     };
+
     ids.keys().map(broker).collect()
 }
 
@@ -435,6 +442,7 @@ impl Scales {
             used.extend(&partition.replicas);
             leading.extend(partition.replicas.first());
         }
+
         let count = |may_have: fn(&Broker) -> bool, has_load: &BTreeSet<usize>| {
             let counted = brokers
                 .iter()
@@ -444,6 +452,7 @@ impl Scales {
         };
         let brokers_with_replicas = count(|broker| broker.usable, &used);
         let leading_brokers = count(|broker| broker.may_lead, &leading);
+
         let at_least = |total: i128, least: i128| {
             if small_loads == SmallLoads::Ignore {
                 total.max(least)
@@ -482,6 +491,7 @@ impl Scales {
             disk: relative(source.bytes.into(), self.brokers, self.disk),
             ..none
         };
+
         partition.leader = Load {
             bytes_out: relative(consumed(source), self.leading_brokers, self.bytes_out),
             leaders: relative(1, self.leading_brokers, self.leaders),

@@ -20,6 +20,7 @@ fn parse(text: &str) -> BalanceInput {
                 .position(|word| *word == key)
                 .map(|at| words[at + 1])
         };
+
         let number = |key: &str| value(key).map(|text| text.parse::<u64>().unwrap());
         if let Some(id) = name.strip_prefix('b') {
             let broker = BrokerCapacity {
@@ -44,6 +45,7 @@ fn parse(text: &str) -> BalanceInput {
             });
         }
     }
+
     cluster
 }
 
@@ -70,6 +72,7 @@ fn describe(balance: &Balance) -> Vec<String> {
             list(&moved.new)
         )
     };
+
     balance.moves.iter().map(line).collect()
 }
 
@@ -113,6 +116,7 @@ fn new_replicas_keep_the_leader_and_relieve_full_brokers() {
         &replication_factor(&[0, 1], 2),
         &["p0 1,2,3 -> 1,2", "p1 1,3,4 -> 1,4"],
     );
+
     place(cluster, &replication_factor(&[2], 2), &[]);
     place(cluster, &replication_factor(&[2], 3), &["p2 3,4 -> 3,4,1"]);
 }
@@ -165,6 +169,7 @@ fn impossible_placements_are_refused_with_the_reason() {
         replication_factor: 3,
         brokers: 2,
     };
+
     refuse(two, &replication_factor(&[0], 3), too_few);
     let small = "b1 rack a\nb2 rack b disk 60\np0 of 1 size 50";
     refuse(
@@ -181,6 +186,7 @@ fn impossible_placements_are_refused_with_the_reason() {
         &drain,
         PlacementRefusal::TooLittleDisk(vec![id(0)]),
     );
+
     refuse(
         "b1\nb2\np0 of 1 fixed",
         &replication_factor(&[0], 2),
@@ -201,6 +207,7 @@ fn broken_rules_are_repaired_first() {
          p1 of 3 size 50\n\
          p2 of 3 size 40",
     );
+
     let balance = balance_replicas(&cluster, &BalanceLimits::default());
     let repairs: Vec<_> = balance
         .moves
@@ -227,6 +234,7 @@ fn partition_above_a_fair_share_is_named_and_stays() {
         .iter()
         .map(|large| (large.partition.number, large.goal, large.percent))
         .collect();
+
     assert_eq!(
         oversized,
         [(0, Goal::BytesIn, 250), (0, Goal::BytesOut, 250)]
@@ -245,6 +253,7 @@ fn small_budget_goes_to_the_fullest_brokers() {
         copied_bytes_max: 60 * GIB,
         ..BalanceLimits::default()
     };
+
     let balance = balance_replicas(&cluster, &limits);
     let disk = balance
         .goals
@@ -287,6 +296,7 @@ fn check_moves(
             .iter()
             .for_each(|broker| *disk.entry(*broker).or_default() += partition.bytes);
     }
+
     let mut changed = BTreeSet::new();
     let mut copied = 0;
     for one in &balance.moves {
@@ -299,6 +309,7 @@ fn check_moves(
             .iter()
             .find(|partition| partition.id == one.partition)
             .unwrap();
+
         assert!(
             partition.movable && partition.replicas == one.old && one.old != one.new,
             "{one:?}"
@@ -314,9 +325,11 @@ fn check_moves(
             };
             replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
         };
+
         if !changes_size {
             assert_eq!(one.old.len(), one.new.len());
         }
+
         assert!(
             racks(&one.old).min(one.new.len()) <= racks(&one.new),
             "{one:?} loses a rack"
@@ -328,10 +341,12 @@ fn check_moves(
             leader == one.old[0] || may_lead(&leader) || !one.new.iter().any(may_lead),
             "{one:?} has a wrong leader"
         );
+
         for added in one.new.iter().filter(|broker| !one.old.contains(broker)) {
             let broker = &cluster.brokers[added];
             assert!(broker.usable, "{one:?}");
             copied += partition.bytes;
+
             // Replicas that leave the broker may still be there.
             let used = disk.entry(*added).or_default();
             *used += partition.bytes;
@@ -344,6 +359,7 @@ fn check_moves(
             );
         }
     }
+
     assert_eq!(copied, balance.copied_bytes());
     assert!(copied <= limits.copied_bytes_max);
 }
@@ -363,6 +379,7 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
         prop::option::of(0_u64..50),
         prop::bool::weighted(0.9),
     );
+
     (
         prop::collection::vec(broker, 1..8),
         prop::collection::vec(partition, 0..30),
@@ -377,6 +394,7 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
                     may_lead,
                 }
             };
+
             let brokers: BTreeMap<_, _> = (0..)
                 .map(BrokerId)
                 .zip(brokers.into_iter().map(capacity))
@@ -390,6 +408,7 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
                             replicas.push(broker);
                         }
                     }
+
                     PlacedPartition {
                         id: id(number),
                         replicas,
@@ -400,6 +419,7 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
                     }
                 },
             );
+
             let partitions = partitions.collect();
             BalanceInput {
                 brokers,

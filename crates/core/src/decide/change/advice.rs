@@ -53,6 +53,7 @@ pub fn advise(
     let unclean = advisor.unclean_topics();
     let unconfirmed = advisor.unconfirmed_topics();
     let mut advice = Vec::new();
+
     advice.extend(
         unclean
             .iter()
@@ -64,6 +65,7 @@ pub fn advise(
             .take(TOPICS_MAX)
             .filter_map(|topic| advisor.strengthen(topic)),
     );
+
     advice.extend(
         unconfirmed
             .iter()
@@ -83,6 +85,7 @@ pub fn advise(
                 .skip(2 * TOPICS_MAX),
         )
         .collect();
+
     Ok(AdviceView {
         advice,
         more_topics: count(left_out.len()),
@@ -135,6 +138,7 @@ impl<'a> Advisor<'a> {
         if !down.is_empty() {
             return Ok((Vec::new(), Some(UncheckedLoad::BrokersDown(down))));
         }
+
         let input = self.cluster.balance_input(self.policy);
         let limits = Cluster::limits(u64::MAX);
         let leaders = balance_leaders(&input, &limits);
@@ -143,6 +147,7 @@ impl<'a> Advisor<'a> {
         let problem = uneven_load(&leaders.goals, |goal| goal.before_percent);
         let move_leaders = self.balance(problem, BalanceGoal::Leaders, leaders)?;
         let replicas = balance_replicas(&input, &limits);
+
         // Copying data is only worth it if new leaders alone are not enough.
         let with_leaders = |goal: &GoalProgress| {
             let same = reached.iter().find(|other| other.goal == goal.goal);
@@ -152,6 +157,7 @@ impl<'a> Advisor<'a> {
             .shared_racks(&replicas)
             .or_else(|| uneven_load(&replicas.goals, with_leaders));
         let move_replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;
+
         Ok((
             [move_leaders, move_replicas, hot]
                 .into_iter()
@@ -170,6 +176,7 @@ impl<'a> Advisor<'a> {
         let Some(problem) = problem else {
             return Ok(None);
         };
+
         let request = ChangeRequest::Balance {
             what,
             bytes_max: None,
@@ -182,6 +189,7 @@ impl<'a> Advisor<'a> {
             policy: self.policy,
         }
         .plan_moves(found);
+
         Ok(advice(problem, request, plan))
     }
 
@@ -217,6 +225,7 @@ impl<'a> Advisor<'a> {
                 .or_insert((large.percent, large.goal));
             *share = (*share).max((large.percent, large.goal));
         }
+
         let mut worst: Vec<_> = worst.into_iter().collect();
         worst.sort_by_key(|(id, (percent, _))| (Reverse(*percent), *id));
         let hot = |(id, (percent, goal)): (PartitionId, (u64, Goal))| {
@@ -228,6 +237,7 @@ impl<'a> Advisor<'a> {
                 percent,
             })
         };
+
         let partitions: Vec<HotPartition> = worst
             .into_iter()
             .filter_map(hot)
@@ -248,6 +258,7 @@ impl<'a> Advisor<'a> {
             if replicas >= self.replicas_min && partition.has_spare_replica(Some(topic)) {
                 continue;
             }
+
             let found = weak.entry(id.topic).or_insert(WeakTopic {
                 id: id.topic,
                 topic,
@@ -257,6 +268,7 @@ impl<'a> Advisor<'a> {
             found.partitions += 1;
             found.replicas = found.replicas.min(replicas);
         }
+
         let mut weak: Vec<WeakTopic<'a>> = weak.into_values().collect();
         weak.sort_by_key(|topic| {
             let has_several = topic.replicas > 1;
@@ -268,6 +280,7 @@ impl<'a> Advisor<'a> {
                 &topic.topic.name,
             )
         });
+
         weak
     }
 
@@ -283,6 +296,7 @@ impl<'a> Advisor<'a> {
             failures_before: weak.failures(),
             failures_after,
         };
+
         if self.replicas_min.max(REPLICAS_FOR_LOWER_MIN_ISR) <= weak.replicas {
             return self.change_setting(
                 problem(1),
@@ -291,11 +305,13 @@ impl<'a> Advisor<'a> {
                 &weak.replicas.saturating_sub(1).to_string(),
             );
         }
+
         let request = |count| ChangeRequest::Replicas {
             topic: topic.clone(),
             count,
             internal,
         };
+
         // Other partitions of the topic may have more replicas, and must not lose them.
         let most = self
             .cluster
@@ -305,12 +321,14 @@ impl<'a> Advisor<'a> {
         let most = factor(most);
         let mut wanted = self.replicas_min.max(min_isr.saturating_add(1)).max(most);
         let mut plan = self.plan(&request(wanted));
+
         if let Err(ChangeRefusal::TooFewBrokers { available, .. }) = plan
             && min_isr.max(most) < available
         {
             wanted = available;
             plan = self.plan(&request(wanted));
         }
+
         advice(
             problem(wanted.saturating_sub(min_isr)),
             request(wanted),
@@ -336,6 +354,7 @@ impl<'a> Advisor<'a> {
                 .filter(|(_, partition)| partition.replicas.len() > 1);
             Some((topology.topics.get(id)?, count(replicated.count())))
         });
+
         let mut unclean: Vec<(&Topic, u32)> = with_partitions
             .filter(|(_, partitions)| *partitions > 0)
             .collect();
@@ -360,6 +379,7 @@ impl<'a> Advisor<'a> {
                 .or_insert((topic, partition.replicas.len()));
             found.1 = found.1.min(partition.replicas.len());
         }
+
         let enough = usize::from(REPLICAS_FOR_LOWER_MIN_ISR);
         let found = fewest
             .into_values()
@@ -446,6 +466,7 @@ fn uneven_load(
             Reverse(goal.goal),
         )
     };
+
     let best = goals.iter().filter(helps).max_by_key(gain)?;
     let GoalProgress {
         goal,

@@ -42,6 +42,7 @@ impl<'a> Cluster<'a> {
             drained: drained_brokers(past, topology),
             ..ExcludedBrokers::default()
         };
+
         Ok(Self {
             readings,
             topology,
@@ -189,6 +190,7 @@ impl<'a> Cluster<'a> {
                 },
             )
         };
+
         let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());
         let rates = per_replica(&self.readings.log_dirs, |dirs| dirs.rates());
         let mut sizes = sizes.sorted_lookup();
@@ -209,6 +211,7 @@ impl<'a> Cluster<'a> {
             bytes_out_per_sec: None,
             movable: !self.is_busy(id, partition),
         };
+
         BalanceInput {
             brokers: self.topology.brokers.keys().map(broker).collect(),
             partitions: self.topology.partitions.iter().map(partition).collect(),
@@ -243,9 +246,11 @@ impl<'a> Cluster<'a> {
                 .map(bytes)
                 .fold(0, u64::saturating_add)
         };
+
         let other_files = sum(|volume| volume.used).saturating_sub(replicas);
         let size = sum(|volume| volume.total)
             .saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
+
         // Only a share of this size may be used.
         let size_with =
             |more: u64| replicas.saturating_add(more) / u64::from(DISK_PERCENT_MAX) * 100 + 100;
@@ -261,6 +266,7 @@ impl<'a> Cluster<'a> {
                 MOVED_PARTITIONS_MAX,
             ))),
         };
+
         Some(if has_space {
             size.max(size_with(SMALL_COPY_BYTES))
         } else {

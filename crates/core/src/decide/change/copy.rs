@@ -51,6 +51,7 @@ impl Planner<'_> {
         if changes.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         check_size(&changes)?;
         self.check_safety(&changes)?;
         let new_leaders: Vec<ReplicaChange> = changes
@@ -71,6 +72,7 @@ impl Planner<'_> {
         } else {
             Risk::Costly
         };
+
         let batches = self.batches(moved);
         let mut preview = Costs::new(&self.cluster).of(
             batches.iter().map(Vec::as_slice),
@@ -81,6 +83,7 @@ impl Planner<'_> {
         let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
+
         // Without a throttle, this step is empty. It keeps a stopped change active until its copies
         // are cancelled.
         let finally = (!batches.is_empty()).then(|| match throttle {
@@ -90,6 +93,7 @@ impl Planner<'_> {
             },
         });
         steps.extend(copy_steps(batches, throttle, &active));
+
         // If a broker with the old leader keeps its replica, Kafka leaves the leadership there.
         let late: Vec<ReplicaChange> = new_leaders
             .into_iter()
@@ -133,6 +137,7 @@ impl Planner<'_> {
                 nearest: None,
             });
         }
+
         // A drain may have spread replicas better than they were.
         let restores = matches!(
             self.request,
@@ -144,6 +149,7 @@ impl Planner<'_> {
             let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else {
                 continue;
             };
+
             let needed = min_isr(change).unwrap_or(1).min(partition.isr.len());
             // Kafka removes replicas only when all new ones are in sync.
             let will_be_in_sync =
@@ -157,11 +163,13 @@ impl Planner<'_> {
                 fewer_racks.push(change.partition);
             }
         }
+
         if !unhealthy.is_empty() {
             return Err(ChangeRefusal::Unhealthy {
                 partitions: self.named(unhealthy),
             });
         }
+
         let waiting = changes
             .iter()
             .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)));
@@ -180,6 +188,7 @@ impl Planner<'_> {
                 nearest,
             });
         }
+
         if !fewer_racks.is_empty() {
             let partitions = self.named(fewer_racks);
             let excluded = self.cluster.excluded.clone();
@@ -188,6 +197,7 @@ impl Planner<'_> {
                 excluded,
             });
         }
+
         Ok(())
     }
 
@@ -218,12 +228,14 @@ impl Planner<'_> {
         if shared > 0 {
             warnings.push(ChangeWarning::SharedRacks { partitions: shared });
         }
+
         let is_unknown = |change: &ReplicaChange| {
             change.copies_data() && self.cluster.bytes(&change.partition).is_none()
         };
         if changes.iter().any(is_unknown) {
             warnings.push(ChangeWarning::SizesUnknown);
         }
+
         let no_spare = changes
             .iter()
             .filter_map(|change| self.lost_spare_copy(change))
@@ -267,6 +279,7 @@ impl Planner<'_> {
         {
             *leaders.entry(*first).or_default() += 1;
         }
+
         let brokers = self.cluster.usable_brokers().count();
         let fullest = |leaders: &BTreeMap<BrokerId, usize>| {
             let most = leaders
@@ -276,6 +289,7 @@ impl Planner<'_> {
                 .saturating_mul(brokers);
             most.checked_div(topology.partitions.len()).map(count)
         };
+
         let before = fullest(&leaders)?;
         for change in new_leaders {
             if let (Some(old), Some(new)) = (change.from.first(), change.to.first()) {
@@ -285,6 +299,7 @@ impl Planner<'_> {
                     .and_modify(|count| *count = count.saturating_sub(1));
             }
         }
+
         Some((before, fullest(&leaders)?))
     }
 
@@ -321,6 +336,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         batches.extend(
             removals
                 .chunks(self.partitions_per_step())
@@ -353,6 +369,7 @@ fn copy_steps(
     let Some(rate) = throttle_bytes_per_s else {
         return batches.into_iter().map(reassign).collect();
     };
+
     let mut settings = broker_rates(&batches, active, Some(rate));
     let mut steps = Vec::new();
     let mut batches = batches.into_iter().peekable();
@@ -366,6 +383,7 @@ fn copy_steps(
                 break;
             }
         }
+
         settings.extend(throttled.into_iter().flat_map(|(topic, replicas)| {
             let named = THROTTLED_REPLICAS.into_iter().zip(replicas);
             named.map(move |(name, replicas)| topic_setting(topic, name, Some(replicas)))
@@ -375,8 +393,10 @@ fn copy_steps(
                 settings: std::mem::take(&mut settings),
             });
         }
+
         steps.append(&mut copies);
     }
+
     steps
 }
 
@@ -418,6 +438,7 @@ fn broker_rates(
             to: to.clone(),
         })
     };
+
     brokers.into_iter().flat_map(setting).collect()
 }
 
@@ -488,6 +509,7 @@ impl<'a> Costs<'a> {
         for batch in batches {
             self.add(batch)?;
         }
+
         let total = self
             .received
             .values()
@@ -498,6 +520,7 @@ impl<'a> Costs<'a> {
             .iter()
             .chain(&self.received)
             .max_by_key(|(broker, bytes)| (**bytes, **broker));
+
         Ok(ChangePreview {
             bytes: self.are_sizes_known.then_some(total),
             throttle_bytes_per_s: is_throttled.then_some(rate),
@@ -531,6 +554,7 @@ impl<'a> Costs<'a> {
                 .partitions
                 .get(&change.partition)
                 .and_then(|partition| partition.leader);
+
             for broker in change.added() {
                 leader
                     .into_iter()
@@ -538,6 +562,7 @@ impl<'a> Costs<'a> {
                 add(false, broker, bytes);
             }
         }
+
         self.critical_path_bytes = self
             .critical_path_bytes
             .saturating_add(traffic.values().max().copied().unwrap_or(0));
@@ -550,6 +575,7 @@ impl<'a> Costs<'a> {
             let sum = sums.entry(broker).or_default();
             *sum = sum.saturating_add(bytes);
         }
+
         for change in batch {
             let bytes = self.cluster.bytes(&change.partition).unwrap_or(0);
             for broker in change.added() {
@@ -558,10 +584,12 @@ impl<'a> Costs<'a> {
                 });
             }
         }
+
         let receivers: BTreeSet<BrokerId> = batch.iter().flat_map(ReplicaChange::added).collect();
         receivers
             .into_iter()
             .try_for_each(|broker| self.check_disks(broker))?;
+
         // Kafka deletes the old replicas when the new ones are in sync.
         for change in batch {
             for broker in change.removed() {
@@ -574,6 +602,7 @@ impl<'a> Costs<'a> {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -593,6 +622,7 @@ impl<'a> Costs<'a> {
         else {
             return Ok(());
         };
+
         for (before, after) in before.volumes().iter().zip(after.volumes()) {
             let added = after.used.saturating_sub(before.used);
             let is_small = added <= SMALL_COPY_BYTES && takes_small_copy(*before);
@@ -603,6 +633,7 @@ impl<'a> Costs<'a> {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -619,6 +650,7 @@ impl<'a> Costs<'a> {
                 percent_after,
             })
         };
+
         let forecasts = self.cluster.topology.brokers.keys().filter_map(forecast);
         forecasts.max_by_key(|disk| (disk.percent_after, Reverse(disk.broker)))
     }

@@ -26,6 +26,7 @@ impl Planner<'_> {
             let is_free = !brokers.contains(broker) && !work.maintenance.contains(broker);
             is_free && topology.is_active(*broker) && self.cluster.may_lead(*broker, self.policy)
         };
+
         let mut led: BTreeMap<BrokerId, usize> = BTreeMap::new();
         for leader in topology
             .partitions
@@ -34,6 +35,7 @@ impl Planner<'_> {
         {
             *led.entry(leader).or_default() += 1;
         }
+
         let mut changes = Vec::new();
         let mut kept = Vec::new();
         for (id, partition) in &topology.partitions {
@@ -44,6 +46,7 @@ impl Planner<'_> {
             if !is_led && !preferred.is_some_and(|preferred| brokers.contains(&preferred)) {
                 continue;
             }
+
             let rank = |broker: &BrokerId| {
                 (
                     Some(*broker) != partition.leader,
@@ -58,6 +61,7 @@ impl Planner<'_> {
                 .copied()
                 .filter(can_take_over)
                 .min_by_key(rank);
+
             match successor {
                 Some(successor) if !self.cluster.is_busy(id, partition) => {
                     *led.entry(successor).or_default() += usize::from(is_led);
@@ -73,12 +77,14 @@ impl Planner<'_> {
                 _ => {}
             }
         }
+
         let mut plan = self.move_leaders(&changes)?;
         if !kept.is_empty() {
             plan.warnings.push(ChangeWarning::KeepsLeading {
                 partitions: self.named(kept),
             });
         }
+
         Ok(plan)
     }
 
@@ -97,6 +103,7 @@ impl Planner<'_> {
         if let Some(broker) = brokers.intersection(&work.maintenance).next() {
             return Err(ChangeRefusal::InMaintenance { broker: *broker });
         }
+
         let stays_demoted =
             |broker: &BrokerId| work.demoted.contains(broker) && !brokers.contains(broker);
         let mut changes = Vec::new();
@@ -106,12 +113,14 @@ impl Planner<'_> {
             else {
                 continue;
             };
+
             // Somebody else may have moved the partition to other brokers.
             let is_theirs = has_same_brokers(&partition.replicas, order)
                 && order.iter().any(|broker| brokers.contains(broker));
             if !is_theirs || stays_demoted(first) || work.maintenance.contains(first) {
                 continue;
             }
+
             let to = with_demoted_last(order, stays_demoted);
             if brokers.contains(first) && !partition.isr.contains(first) {
                 not_in_sync.push(*id);
@@ -123,11 +132,13 @@ impl Planner<'_> {
                 });
             }
         }
+
         if !not_in_sync.is_empty() {
             return Err(ChangeRefusal::Unhealthy {
                 partitions: self.named(not_in_sync),
             });
         }
+
         self.move_leaders(&changes)
     }
 

@@ -38,6 +38,7 @@ pub fn measure(
         .disk_usage
         .iter()
         .filter_map(|(id, (_, bytes_per_s))| Some((*id, (*bytes_per_s)?)));
+
     let disk_percent = |broker: &BrokerId| u8::try_from(cluster.disks(*broker)?.percent()).ok();
     let racks = |change: &ReplicaChange| {
         let partition = topology.partitions.get(&change.partition)?;
@@ -56,6 +57,7 @@ pub fn measure(
         },
         ..Measurement::default()
     };
+
     for row @ (_, partition, _) in topology.partitions_with_topics() {
         let is_refusing = !FreshFailures::default()
             .outlook(topology, row)
@@ -66,6 +68,7 @@ pub fn measure(
         measurement.refusing_writes += u32::from(is_refusing);
         measurement.under_replicated += u32::from(lacks_replica);
     }
+
     Some(measurement)
 }
 
@@ -84,6 +87,7 @@ impl Cluster<'_> {
             total = total.saturating_add(load);
             highest = highest.max(Some((load, Reverse(broker))));
         }
+
         let (load, Reverse(broker)) =
             highest.filter(|_| negligible_mean.saturating_mul(brokers) < total)?;
         let percent = load
@@ -113,6 +117,7 @@ pub fn change_effect(
         }
         _ => false,
     };
+
     let applies = [
         (
             Worsening::RefusingWrites,
@@ -124,6 +129,7 @@ pub fn change_effect(
         ),
         (Worsening::BusierBroker, is_busier),
     ];
+
     let worse = applies
         .into_iter()
         .filter(|(_, applies)| *applies)

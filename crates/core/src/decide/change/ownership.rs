@@ -76,9 +76,11 @@ fn strimzi(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
             }
         }
     }
+
     if !config.is_empty() {
         patch.push_str(&format!("  config:\n{config}"));
     }
+
     patch
 }
 
@@ -104,8 +106,10 @@ fn terraform(topic: &TopicName, fields: &[OwnedField<'_>]) -> String {
             }
         }
     }
+
     if !config.is_empty() {
         patch.push_str(&format!("  config = {{\n{config}  }}\n"));
     }
+
     patch + "}\n"
 }

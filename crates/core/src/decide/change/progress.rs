@@ -63,6 +63,7 @@ pub fn next_step(
                         partitions_left: copying,
                     };
                 }
+
                 (!open.is_empty()).then_some(ChangeStep::Reassign { partitions: open })
             }
             _ if is_accepted => None,
@@ -91,10 +92,12 @@ pub fn next_step(
             // This never needs Kafka.
             ChangeStep::ChangeTanist { .. } => None,
         };
+
         if let Some(step) = open {
             return NextStep::Send { index, step };
         }
     }
+
     NextStep::Done
 }
 
@@ -107,9 +110,11 @@ fn progress(
     let Some(partition) = topology.partitions.get(&change.partition) else {
         return CopyState::Done;
     };
+
     let brokers = |replicas: &[BrokerId]| replicas.iter().copied().collect::<BTreeSet<_>>();
     let current = brokers(&partition.replicas);
     let wanted = brokers(&change.to);
+
     // Kafka lists old and new replicas until all new ones are in sync.
     let is_copying = change.copies_data() && wanted.is_subset(&current);
     if current == wanted
@@ -143,6 +148,7 @@ fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
     let Some(partition) = partition else {
         return true;
     };
+
     // Somebody else may have moved the partition, or its new leader may have failed. The change
     // does not wait for that.
     let is_same = has_same_brokers(&partition.replicas, &change.to);

@@ -22,6 +22,7 @@ pub fn expected_replicas<'a>(
         let Some(partition) = topology.partitions.get(&change.partition) else {
             continue;
         };
+
         let is_copying = partition.reassigning
             && change
                 .to
@@ -31,10 +32,12 @@ pub fn expected_replicas<'a>(
             .get(&change.partition)
             .copied()
             .unwrap_or(&partition.replicas);
+
         if is_copying || has_same_brokers(current, &change.from) {
             expected.insert(change.partition, &change.to);
         }
     }
+
     expected
 }
 
@@ -43,16 +46,19 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
     let Some(known) = &mut readings.topology else {
         return readings;
     };
+
     let expected = expected_replicas(plans, &known.topology);
     if expected.is_empty() {
         return readings;
     }
+
     let mut sizes: BTreeMap<BrokerId, Vec<(PartitionId, Option<u64>)>> = BTreeMap::new();
     let topology = Arc::make_mut(&mut known.topology);
     for (id, replicas) in expected {
         let Some(partition) = topology.partitions.get_mut(&id) else {
             continue;
         };
+
         let size = |broker: &BrokerId| readings.log_dirs.get(broker)?.replica_bytes(&id);
         let bytes = partition.replicas.iter().filter_map(size).max();
         for left in partition
@@ -62,12 +68,14 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
         {
             sizes.entry(*left).or_default().push((id, None));
         }
+
         for broker in replicas {
             sizes
                 .entry(*broker)
                 .or_default()
                 .extend(bytes.map(|bytes| (id, Some(bytes))));
         }
+
         partition.leader = partition
             .leader
             .filter(|leader| replicas.contains(leader))
@@ -79,11 +87,13 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
             reassigning.remove(&id);
         }
     }
+
     for (broker, sizes) in sizes {
         if let Some(known) = readings.log_dirs.get_mut(&broker) {
             *known = Arc::new(known.with_replicas(sizes));
         }
     }
+
     readings
 }
 
@@ -97,6 +107,7 @@ pub fn out_of_date(
         Ok(cluster) => cluster,
         Err(why) => return Some(why),
     };
+
     // A change that somebody has paused has moved some partitions already.
     let is_expected = |change: &ReplicaChange| {
         cluster
@@ -108,6 +119,7 @@ pub fn out_of_date(
                     || has_same_brokers(&partition.replicas, &change.to)
             })
     };
+
     let batches = plan.steps.iter().filter_map(|step| match step {
         ChangeStep::Reassign { partitions } => Some(partitions),
         _ => None,
@@ -115,5 +127,6 @@ pub fn out_of_date(
     if !batches.clone().flatten().all(is_expected) {
         return Some(ChangeRefusal::ClusterChanged);
     }
+
     Costs::new(&cluster).of(batches.map(Vec::as_slice), 1).err()
 }

@@ -71,10 +71,12 @@ pub fn read_reassignment(
     if value.get("topics").is_some() && value.get("partitions").is_none() {
         return Err(ReassignmentFileError::OnlyTopics);
     }
+
     let file: File = serde_json::from_value(value)?;
     if file.version != 1 {
         return Err(ReassignmentFileError::Version(file.version));
     }
+
     let mut topics: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> = BTreeMap::new();
     for Entry {
         topic,
@@ -95,6 +97,7 @@ pub fn read_reassignment(
             return Err(ReassignmentFileError::Twice { topic, partition });
         }
     }
+
     Ok(topics)
 }
 
@@ -112,10 +115,12 @@ pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
             log_dirs: Vec::new(),
         })
     };
+
     let file = File {
         version: 1,
         partitions: replicas.into_iter().filter_map(entry).collect(),
     };
+
     // Numbers and strings can always be serialized.
     serde_json::to_string(&file).unwrap_or_default()
 }
@@ -136,6 +141,7 @@ mod tests {
             entry(1),
             entry(2)
         );
+
         let read = read_reassignment(&output).unwrap();
         assert_eq!(
             read.values().flat_map(BTreeMap::values).collect::<Vec<_>>(),

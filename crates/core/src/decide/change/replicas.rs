@@ -31,6 +31,7 @@ impl Planner<'_> {
             count: factor,
             internal: true,
         };
+
         Self::check_internal(topic, found, internal, intended)?;
         let min_isr = min_isr(found);
         let wanted = usize::from(factor);
@@ -42,6 +43,7 @@ impl Planner<'_> {
         if partitions.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         if factor < min_isr {
             let differs =
                 |(_, partition): &(_, &Partition)| partition.replicas.len() != usize::from(min_isr);
@@ -54,6 +56,7 @@ impl Planner<'_> {
                 nearest,
             });
         }
+
         self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
         let (growing, shrinking): (Vec<_>, Vec<_>) = partitions
             .into_iter()
@@ -71,6 +74,7 @@ impl Planner<'_> {
                 .map(|(_, partition)| partition.replicas.len())
                 .max()
                 .unwrap_or(0);
+
             let has_more =
                 |available: &u16| min_isr <= *available && current < usize::from(*available);
             let placed = self.place(&placement).map_err(|why| {
@@ -81,6 +85,7 @@ impl Planner<'_> {
             changes.extend(replica_changes(placed));
             changes.sort_by_key(|change| change.partition);
         }
+
         changes.extend(
             shrinking
                 .into_iter()
@@ -90,6 +95,7 @@ impl Planner<'_> {
         if found.internal {
             plan.warnings.push(ChangeWarning::InternalTopic);
         }
+
         Ok(plan)
     }
 
@@ -125,6 +131,7 @@ impl Planner<'_> {
                     Reverse((replicas, *broker)),
                 )
             };
+
             let followers = to
                 .iter()
                 .copied()
@@ -132,8 +139,10 @@ impl Planner<'_> {
             let Some(removed) = followers.min_by_key(rate) else {
                 break;
             };
+
             to.retain(|broker| *broker != removed);
         }
+
         ReplicaChange {
             partition: id,
             from: partition.replicas.clone(),
@@ -189,6 +198,7 @@ impl Planner<'_> {
         if balance.moves.iter().any(|moved| !self.waits(moved)) {
             balance.moves.retain(|moved| !self.waits(moved));
         }
+
         balance.moves.truncate(MOVED_PARTITIONS_MAX);
         let left_out = found - balance.moves.len();
         let hot: BTreeSet<PartitionId> = balance
@@ -202,11 +212,13 @@ impl Planner<'_> {
                 partitions: hot.into_iter().collect(),
             });
         }
+
         if left_out > 0 {
             plan.warnings.push(ChangeWarning::MoreMoves {
                 partitions: count(left_out),
             });
         }
+
         Ok(plan)
     }
 
@@ -226,6 +238,7 @@ impl Planner<'_> {
             if found.internal {
                 warnings.insert(ChangeWarning::InternalTopic);
             }
+
             for (number, to) in partitions {
                 let partition = PartitionId {
                     topic: id,
@@ -237,6 +250,7 @@ impl Planner<'_> {
                         number: *number,
                     });
                 };
+
                 let distinct: BTreeSet<BrokerId> = to.iter().copied().collect();
                 if to.is_empty() || distinct.len() < to.len() {
                     return Err(ChangeRefusal::InvalidReplicas {
@@ -244,6 +258,7 @@ impl Planner<'_> {
                         number: *number,
                     });
                 }
+
                 to.iter()
                     .try_for_each(|broker| self.cluster.check_broker(*broker))?;
                 if to.len() != current.replicas.len() {
@@ -252,6 +267,7 @@ impl Planner<'_> {
                         &[OwnedField::ReplicationFactor(super::factor(to.len()))],
                     )?;
                 }
+
                 changes.push(ReplicaChange {
                     partition,
                     from: current.replicas.clone(),
@@ -259,6 +275,7 @@ impl Planner<'_> {
                 });
             }
         }
+
         let mut plan = self.change_replicas(changes)?;
         plan.warnings.extend(warnings);
         Ok(plan)

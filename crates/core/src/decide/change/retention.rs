@@ -43,6 +43,7 @@ impl Planner<'_> {
                 .is_some_and(|now| then.partition_bytes.is_none_or(|then| now < then)),
             _ => false,
         };
+
         if !is_longer {
             let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
             let segment_bytes = self
@@ -57,6 +58,7 @@ impl Planner<'_> {
                 )
             });
         }
+
         let with = |retention: Retention| {
             disk_outlooks(readings, Traffic::PRESENT, move |other, own| {
                 if *other == topic { retention } else { own }
@@ -66,6 +68,7 @@ impl Planner<'_> {
         let worst =
             |outlook: &&DiskOutlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker);
         let fullest = outlooks.iter().max_by_key(worst);
+
         let disk = fullest.and_then(|outlook| {
             Some(DiskForecast {
                 broker: outlook.broker,
@@ -83,6 +86,7 @@ impl Planner<'_> {
                     .is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX))
             })
         };
+
         let filled = outlooks
             .iter()
             .filter_map(|outlook| Some((outlook.full_after?, outlook.broker)))
@@ -95,6 +99,7 @@ impl Planner<'_> {
                 .filter(|_| name == RETENTION_MS)
                 .and_then(|now| longest(now, then.time, fits)),
         });
+
         let final_bytes =
             |bytes: u64, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes));
         Some((self.add_up_replicas(topic, now, final_bytes), disk, warning))
@@ -120,6 +125,7 @@ impl Planner<'_> {
                 .flatten()
                 .min()
         });
+
         let likely = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
             let by_time = then
                 .time
@@ -131,6 +137,7 @@ impl Planner<'_> {
             });
             [Some(bytes), by_time, by_size].into_iter().flatten().min()
         });
+
         RetentionForecast {
             deleted_bytes_max: least
                 .bytes_then
@@ -169,6 +176,7 @@ impl Planner<'_> {
                 forecast.bytes_then = then.map(|(sum, bytes)| sum.saturating_add(bytes));
             }
         }
+
         forecast
     }
 }

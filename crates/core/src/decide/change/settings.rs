@@ -37,6 +37,7 @@ impl Planner<'_> {
                 TOPIC_SETTINGS.iter().map(|setting| setting.name),
             ));
         };
+
         let invalid = |allowed| invalid_value(name, value.unwrap_or_default(), allowed);
         let to = value
             .map(|value| setting.parse(value).map_err(invalid))
@@ -47,12 +48,14 @@ impl Planner<'_> {
             value: value.map(str::to_owned),
             internal: true,
         };
+
         Self::check_internal(topic, found, internal, intended)?;
         let own = self.own_value(SettingOwner::Topic(id), name);
         let is_same = to.is_some() && to == self.effective_value(id, name);
         if is_same || own.as_ref() == Some(&to) {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         self.check_owner(
             topic,
             &[OwnedField::Setting {
@@ -68,6 +71,7 @@ impl Planner<'_> {
                 invalid_value(name, after.as_deref().unwrap_or_default(), allowed)
             })?;
         }
+
         self.check_segment_size(id, name, to.as_deref())
             .map_err(invalid)?;
         let mut warnings = Vec::new();
@@ -77,6 +81,7 @@ impl Planner<'_> {
         if own.is_none() {
             warnings.push(ChangeWarning::OldValueUnknown);
         }
+
         let owner = SettingOwner::Topic(id);
         let from = own.flatten();
         let change = SettingChange {
@@ -92,6 +97,7 @@ impl Planner<'_> {
             plan.preview.fullest_disk = disk;
             plan.warnings.extend(warning);
         }
+
         Ok(plan)
     }
 
@@ -108,6 +114,7 @@ impl Planner<'_> {
                 BROKER_SETTINGS.iter().map(|known| known.setting.name),
             ));
         };
+
         if let Some(broker) = broker {
             self.cluster.check_broker(broker)?;
             if found.scope == SettingScope::Cluster {
@@ -124,6 +131,7 @@ impl Planner<'_> {
                 });
             }
         }
+
         let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
         let to = value
             .map(|value| found.setting.parse(value).map_err(invalid))
@@ -138,6 +146,7 @@ impl Planner<'_> {
             from,
             to,
         };
+
         let mut changes = vec![change(owner, own.clone().flatten(), to.clone())];
         if broker.is_none() {
             // A broker's own value would hide the new one.
@@ -151,9 +160,11 @@ impl Planner<'_> {
                 brokers.filter_map(|owner| Some((owner, self.own_value(owner, name)??)));
             changes.extend(own_values.map(|(owner, value)| change(owner, Some(value), None)));
         }
+
         if own.as_ref() == Some(&to) && changes.len() == 1 {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         let warnings = if own.is_none() {
             vec![ChangeWarning::OldValueUnknown]
         } else {
@@ -172,6 +183,7 @@ impl Planner<'_> {
         let Some(new) = to.and_then(|value| value.parse::<usize>().ok()) else {
             return Ok(());
         };
+
         let name = found.setting.name;
         if found.scope == SettingScope::Threads {
             let known = self.cluster.readings.broker_settings.iter();
@@ -184,6 +196,7 @@ impl Planner<'_> {
                 else {
                     continue;
                 };
+
                 let min = (now / 2).max(1);
                 let max = now.saturating_mul(2);
                 if !(min..=max).contains(&new) {
@@ -194,6 +207,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         if name == "message.max.bytes" {
             let own = &self.cluster.readings.own_topic_settings;
             let mut with_default = own
@@ -203,6 +217,7 @@ impl Planner<'_> {
                 self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to)
             })?;
         }
+
         if name == MIN_ISR {
             self.check_min_isr(SettingOwner::AllBrokers, to)
         } else {
@@ -225,6 +240,7 @@ impl Planner<'_> {
             topic_setting(&change.name)?
                 .harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
         };
+
         let mut risk = Risk::Reversible;
         for harm in settings.iter().filter_map(harm) {
             let (harm_risk, warning) = match harm {
@@ -238,6 +254,7 @@ impl Planner<'_> {
             risk = risk.max(harm_risk);
             warnings.push(warning);
         }
+
         warnings.extend(
             settings
                 .iter()
@@ -248,6 +265,7 @@ impl Planner<'_> {
                 .iter()
                 .filter_map(|change| self.forgotten_copies(change)),
         );
+
         self.plan(
             risk,
             vec![ChangeStep::ChangeSettings { settings }],
@@ -268,6 +286,7 @@ impl Planner<'_> {
             .filter(accepts)
             .map(|(partition, _)| partition.isr.len())
             .min();
+
         match in_sync {
             Some(in_sync) if wanted.is_some_and(|wanted| in_sync < wanted) => Err(format!(
                 "at most {in_sync}, because a partition has only this many replicas in sync"
@@ -295,6 +314,7 @@ impl Planner<'_> {
                 .parse::<u64>()
                 .ok()
         };
+
         match (size(MAX_MESSAGE_BYTES), size(SEGMENT_BYTES)) {
             (Some(batch), Some(segment)) if segment < batch && name == MAX_MESSAGE_BYTES => {
                 Err(format!(
@@ -327,6 +347,7 @@ impl Planner<'_> {
                 brokers.extend(partition.complete_copies());
             }
         }
+
         let applies = change.name == MIN_ISR && !brokers.is_empty();
         applies.then_some(ChangeWarning::ForgetsCompleteCopies {
             partitions,
@@ -346,6 +367,7 @@ impl Planner<'_> {
                 .map(|(partition, _)| partition.replicas.len())
                 .min()?,
         );
+
         // A partition with one replica has no copy to spare with any value.
         (min_isr > 1 && replicas <= min_isr)
             .then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
@@ -379,6 +401,7 @@ impl Planner<'_> {
         let harm = |from: Option<&String>| {
             setting.harm(from.map(String::as_str), change.to.as_deref().or(default))
         };
+
         // The old values can differ from broker to broker.
         let known = &self.cluster.readings.broker_settings;
         if known.is_empty() {
@@ -408,6 +431,7 @@ impl Planner<'_> {
                 broker_setting_values(name),
             ),
         };
+
         Some(own.get(name).map(|value| comparable(setting, value)))
     }
 
@@ -422,6 +446,7 @@ impl Planner<'_> {
                     .get(name)?,
             ))
         };
+
         self.own_value(SettingOwner::Topic(topic), name)
             .flatten()
             .or_else(monitored)

@@ -80,6 +80,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
         past: &past,
         policy: &cluster.policy,
     };
+
     let old = vec![BrokerId(1), BrokerId(2)];
     let new = vec![BrokerId(2), BrokerId(1)];
     let swap = |partition: &PartitionId| ReplicaMove {
@@ -89,6 +90,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
         copied_bytes: 0,
         repairs: None,
     };
+
     let moves: Vec<ReplicaMove> = cluster.topology().partitions.keys().map(swap).collect();
     let plan = planner
         .plan_moves(Balance {
@@ -98,6 +100,7 @@ fn large_plan_contains_only_the_most_useful_moves() {
         .unwrap();
     assert_eq!(plan.partition_count(), MOVED_PARTITIONS_MAX);
     assert_eq!(plan.warnings, [ChangeWarning::MoreMoves { partitions: 2 }]);
+
     // The optimiser can leave moves out. Other requests need all of them.
     let all = cluster.topology().partitions.keys();
     let all = all.map(|partition| ReplicaChange {
@@ -183,6 +186,7 @@ fn large_topic_is_copied_in_batches_with_short_settings() {
             other => panic!("unexpected step {other:?}"),
         }
     }
+
     assert_eq!(copied, 5000);
 }
 
@@ -215,6 +219,7 @@ fn impossible_replication_factors_name_the_nearest_one() {
         &replicas(0),
         r#"FactorTooLow { lowest: 1, nearest: Some(Replicas { topic: TopicName("t1"), count: 1, internal: false }) }"#,
     );
+
     check_refusal(
         &SMALL.replace("min 1", "min 2"),
         &replicas(1),
@@ -226,6 +231,7 @@ fn impossible_replication_factors_name_the_nearest_one() {
         &replicas(3),
         r#"Unhealthy { partitions: {"t1": {2}} }"#,
     );
+
     check_refusal(
         &SMALL.replace("isr 3,1", "isr 3,1 reassigning"),
         &ChangeRequest::Partitions {
@@ -260,6 +266,7 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
         (&new, drain(1)),
         (&new, replicas(2)),
     ];
+
     let texts = plans.map(|(cluster, request)| show(Cluster::parse(cluster).plan(&request)));
     expect![[r#"
         refused: ReplicaDown { broker: BrokerId(2), partitions: {"t1": {0}}, nearest: Drain { broker: BrokerId(2) } }
@@ -287,6 +294,7 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
           warning: NoCopyToSpare { replicas: 2, min_isr: 2 }
     "#]]
     .assert_eq(&texts.join("\n"));
+
     let balance = ChangeRequest::Balance {
         what: BalanceGoal::Replicas,
         bytes_max: None,
@@ -335,6 +343,7 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
             .map(|replicas| replicas[0].0)
             .collect::<BTreeSet<_>>()
     };
+
     let leaders = ChangeRequest::Balance {
         what: BalanceGoal::Leaders,
         bytes_max: None,
@@ -383,6 +392,7 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
             topic: TopicId([8; 16]),
             number,
         };
+
         cluster.readings.note_log_dirs(&LogDirsReading {
             broker: BrokerId(3),
             sent_at: Timestamp(2),
@@ -392,8 +402,10 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
                 .map(|number| (other(number), usize::from(number > 2)))
                 .collect(),
         });
+
         show(cluster.plan(&replicas(3)))
     };
+
     expect![[r#"
         refused: TooLittleDisk { partitions: {"t1": {1, 2, 3}}, excluded: ExcludedBrokers { drained: {}, maintenance: {} } }
 
@@ -424,6 +436,7 @@ fn internal_topic_must_be_named_as_such() {
         &request(false),
         r#"InternalTopic { topic: TopicName("t9"), nearest: Replicas { topic: TopicName("t9"), count: 2, internal: true } }"#,
     );
+
     check(
         cluster,
         &request(true),
@@ -434,6 +447,7 @@ fn internal_topic_must_be_named_as_such() {
           warning: InternalTopic
     "#]],
     );
+
     let partitions = ChangeRequest::Partitions {
         topic: topic("t9"),
         count: PartitionCount::By(1),
@@ -461,6 +475,7 @@ fn partitions_are_added_on_all_brokers() {
               warning: ConsumersMissRecords
         "#]],
     );
+
     check_refusal(
         SMALL,
         &request(PartitionCount::To(2)),
@@ -489,6 +504,7 @@ fn topics_are_created_with_the_profile() {
           create new: 4,2,1 2,3,1 {"min.insync.replicas": "2", "unclean.leader.election.enable": "false"}
     "#]],
     );
+
     check(
         "broker b1\nbroker b2\n",
         &request("new", TopicProfile::Standard),
@@ -498,6 +514,7 @@ fn topics_are_created_with_the_profile() {
           warning: FewerReplicas { wanted: 3, replicas: 2 }
     "#]],
     );
+
     check_refusal(
         SMALL,
         &request("t1", TopicProfile::Scratch),
@@ -518,6 +535,7 @@ fn settings_are_checked_and_their_risk_is_known() {
               disk of b1 from 50 to 52 %
         "#]],
     );
+
     check(
         cluster,
         &setting("retention.ms", Some("1d")),
@@ -527,6 +545,7 @@ fn settings_are_checked_and_their_risk_is_known() {
               warning: DeletesRecords
         "#]],
     );
+
     check_refusal(
         cluster,
         &setting("retention.ms", Some("7d")),
@@ -537,6 +556,7 @@ fn settings_are_checked_and_their_risk_is_known() {
         &setting("retention.ms", Some("long")),
         r#"InvalidValue { name: "retention.ms", value: "long", allowed: "a time such as 7d or 12h, or -1 for no limit" }"#,
     );
+
     check_refusal(
         cluster,
         &setting("retention", Some("1d")),
@@ -551,6 +571,7 @@ fn settings_are_checked_and_their_risk_is_known() {
           warning: NoCopyToSpare { replicas: 2, min_isr: 2 }
     "#]],
     );
+
     check_refusal(
         cluster,
         &setting("min.insync.replicas", Some("3")),
@@ -586,6 +607,7 @@ fn undone_setting_gets_its_own_old_value_or_the_default() {
         cluster.set_own("retention.ms", "5");
         expected.assert_eq(&(undo + &show(cluster.plan(&ChangeRequest::Undo { change }))));
     };
+
     check(
         "",
         "1209600000",
@@ -596,6 +618,7 @@ fn undone_setting_gets_its_own_old_value_or_the_default() {
         refused: ChangedSince(ChangedSince { settings: ["retention.ms of t1"], partitions: {} })
     "#]],
     );
+
     check(
         "",
         "86400000",
@@ -605,6 +628,7 @@ fn undone_setting_gets_its_own_old_value_or_the_default() {
         refused: ChangedSince(ChangedSince { settings: ["retention.ms of t1"], partitions: {} })
     "#]],
     );
+
     check(
         "own retention.ms 1000\n",
         "86400000",
@@ -615,6 +639,7 @@ fn undone_setting_gets_its_own_old_value_or_the_default() {
         refused: ChangedSince(ChangedSince { settings: ["retention.ms of t1"], partitions: {} })
     "#]],
     );
+
     let reset = Cluster::parse(&format!("{fixture}own retention.ms 1000\n"))
         .plan(&setting("retention.ms", None));
     expect![[r#"
@@ -639,6 +664,7 @@ fn settings_of_brokers_keep_kafkas_limits_and_can_be_undone() {
         ("log.retention.ms", "604800000"),
         ("message.max.bytes", "1048588"),
     ]);
+
     let with_own = |own| {
         Arc::new(BrokerSettings {
             effective: effective.clone(),
@@ -655,6 +681,7 @@ fn settings_of_brokers_keep_kafkas_limits_and_can_be_undone() {
         name: name.to_owned(),
         value: Some(value.to_owned()),
     };
+
     let mut texts: Vec<String> = [
         request(Some(2), "num.io.threads", "17"),
         request(Some(2), "message.max.bytes", "2MB"),
@@ -667,6 +694,7 @@ fn settings_of_brokers_keep_kafkas_limits_and_can_be_undone() {
     .iter()
     .map(|request| show(cluster.plan(request)))
     .collect();
+
     let change = cluster.carry_out(
         cluster
             .plan(&request(Some(2), "num.io.threads", "16"))
@@ -676,6 +704,7 @@ fn settings_of_brokers_keep_kafkas_limits_and_can_be_undone() {
         .readings
         .broker_settings
         .insert(BrokerId(2), with_own(values(&[("num.io.threads", "16")])));
+
     texts.push(show(cluster.plan(&ChangeRequest::Undo { change })));
     texts.push(show(cluster.plan(&request(None, "num.io.threads", "12"))));
     expect![[r#"
@@ -725,6 +754,7 @@ fn topics_of_other_tools_are_changed_there() {
         partitions: 2,
         profile: TopicProfile::Standard,
     };
+
     texts.push(show(cluster.plan(&new)));
     texts.push(show(cluster.plan(&ChangeRequest::Drain {
         broker: BrokerId(2),
@@ -761,6 +791,7 @@ fn drained_broker_stays_empty_until_it_is_returned() {
     };
     let mut texts = vec![show(cluster.plan(&back))];
     let before = cluster.replicas();
+
     for request in [&drain, &replicas(4), &back, &back] {
         let plan = cluster.plan(request);
         texts.push(show(plan.clone()));
@@ -768,6 +799,7 @@ fn drained_broker_stays_empty_until_it_is_returned() {
             cluster.carry_out(plan);
         }
     }
+
     assert_eq!(cluster.replicas(), before);
     expect![[r#"
         refused: NotDrained { broker: BrokerId(1) }
@@ -815,6 +847,7 @@ fn refused_drain_names_the_topic_and_a_lower_factor() {
         &drain,
         r#"TooFewBrokers { topic: "t9", needed: 3, available: 2, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: Some(Replicas { topic: TopicName("t9"), count: 2, internal: true }) }"#,
     );
+
     check_refusal(
         &cluster.replace("min 2", "min 3"),
         &drain,
@@ -835,6 +868,7 @@ fn returned_broker_gets_replicas_even_if_nothing_moves_back() {
         let plan = cluster.plan(&request).unwrap();
         cluster.carry_out(plan);
     }
+
     assert!(matches!(
         cluster.plan(&replicas(4)),
         Err(ChangeRefusal::TooFewBrokers { available: 3, .. })
@@ -848,6 +882,7 @@ fn returned_broker_gets_replicas_even_if_nothing_moves_back() {
     assert_eq!((change.status, change.steps_done), (ChangeStatus::Done, 1));
     cluster.carry_out(plan);
     assert!(cluster.plan(&replicas(4)).is_ok());
+
     assert_eq!(
         cluster.plan(&back),
         Err(ChangeRefusal::NotDrained {
@@ -883,6 +918,7 @@ fn throttle_of_somebody_else_is_restored() {
             .insert(BrokerId(2), Arc::new(settings));
         cluster.set_own(THROTTLED_REPLICAS[1], replicas);
     };
+
     set(&mut cluster, "7000000", "*");
     let mut change = requested(Arc::new(cluster.plan(&replicas(3)).unwrap()));
     change.foreign_throttles = foreign_throttles(&change.plan, &cluster.readings, [].iter(), now);
@@ -916,6 +952,7 @@ fn throttle_of_somebody_else_is_restored() {
             now,
         )
     };
+
     assert_eq!(found(now), change.foreign_throttles);
     assert_ne!(found(LogTime::default()), change.foreign_throttles);
 }
@@ -942,6 +979,7 @@ fn change_must_end_before_it_is_undone() {
             .into(),
         )
     };
+
     for request in [
         ChangeRequest::Undo { change },
         ChangeRequest::Return { broker },
@@ -952,6 +990,7 @@ fn change_must_end_before_it_is_undone() {
         );
         assert_eq!(check(&request, ChangeStatus::Done), Ok(()));
     }
+
     assert_eq!(
         check(
             &ChangeRequest::Return {
@@ -986,6 +1025,7 @@ fn settings_that_can_harm_clients_need_an_approval() {
             }),
         ),
     ];
+
     for (name, value, warning) in cases {
         let plan = cluster.plan(&setting(name, Some(value))).unwrap();
         assert_eq!(
@@ -1008,6 +1048,7 @@ fn leaders_of_a_new_topic_are_even_in_uneven_racks() {
     let [ChangeStep::CreateTopic(created)] = &plan.steps[..] else {
         panic!("{plan:?}")
     };
+
     let led = |broker: i32| {
         created
             .replicas
@@ -1033,6 +1074,7 @@ fn undo_restores_only_what_is_still_as_the_change_left_it() {
           warning: ChangedSince(ChangedSince { settings: [], partitions: {"t1": {0, 1}} })
     "#]]
     .assert_eq(&show(undo));
+
     let more = ChangeRequest::Partitions {
         topic: topic("t1"),
         count: PartitionCount::By(1),
@@ -1043,6 +1085,7 @@ fn undo_restores_only_what_is_still_as_the_change_left_it() {
         cluster.plan(&ChangeRequest::Undo { change }),
         Err(ChangeRefusal::CannotUndo { change })
     );
+
     let change = ChangeId(IncidentId(99));
     assert_eq!(
         cluster.plan(&ChangeRequest::Undo { change }),
@@ -1090,6 +1133,7 @@ fn reassignment_file_is_read_and_written() {
               t1 follower.replication.throttled.replicas -->-
           1000000000 bytes, 20 s, disk of b4 from 50 to 51 %, b4 moves 1000000000, leaders from 266 to 133 %, racks from 2 to 2
     "#]].assert_eq(&show(plan.clone()));
+
     expect![[r#"{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[4,2]}]}"#]]
         .assert_eq(&write_reassignment(&plan.unwrap(), cluster.topology()));
     let error = |text: &str| read_reassignment(text).unwrap_err().to_string();
@@ -1100,6 +1144,7 @@ fn reassignment_file_is_read_and_written() {
         error(&text.replace("[\"any\"", "[\"/data\"")),
         error(&text.replace("\"t1\"", "\"t 1\"")),
     ];
+
     expect![[r#"
         this is not the JSON of kafka-reassign-partitions: missing field `partitions`
         version 2 of the file format is unknown: Tanist reads version 1
@@ -1112,6 +1157,7 @@ fn reassignment_file_is_read_and_written() {
         text.replace("[4,2]", "[4,7]"),
         text.replace(":2,", ":8,"),
     ];
+
     let refusal = |text: &String| {
         show(cluster.plan(&ChangeRequest::Reassign {
             replicas: read_reassignment(text).unwrap(),
@@ -1141,9 +1187,11 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
             step: ChangeStep::ChangeSettings { .. }
         }
     ));
+
     let NextStep::Send { index: 1, step } = next(&cluster, 1) else {
         panic!("no copy")
     };
+
     cluster.begin(&step);
     assert_eq!(next(&cluster, 2), NextStep::Copying { partitions_left: 3 });
     assert_eq!(
@@ -1151,6 +1199,7 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
         NextStep::Copying { partitions_left: 3 },
         "the answer was lost"
     );
+
     // A failover has changed the order, somebody has cancelled the copy, and a tool has moved
     // another partition.
     cluster.set_replicas(0, &[2, 1]);
@@ -1162,6 +1211,7 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     else {
         panic!("not sent again")
     };
+
     assert_eq!(partitions.len(), 1);
     assert_eq!(
         (partitions[0].partition.number, &partitions[0].from),
@@ -1184,6 +1234,7 @@ fn demotion_spreads_leaders_and_names_those_that_stay() {
         brokers: [BrokerId(1)].into(),
         end: Default::default(),
     };
+
     check(
         cluster,
         &request,
@@ -1206,6 +1257,7 @@ fn promotion_needs_a_demoted_broker_that_is_in_sync() {
         cluster.plan(&request),
         Err(ChangeRefusal::NotDemoted { broker })
     );
+
     cluster.work.demoted.insert(broker);
     cluster
         .work

@@ -74,6 +74,7 @@ impl ThrottleWatch {
             self.is_worse = is_worse;
             self.since = now;
         }
+
         let mut rate = current;
         let wait = if is_worse { SLOWER_AFTER } else { FASTER_AFTER };
         if wait <= now.since(self.since) {
@@ -85,6 +86,7 @@ impl ThrottleWatch {
                 _ => self.is_stopped = is_worse,
             }
         }
+
         (!self.is_stopped).then_some(rate)
     }
 
@@ -116,17 +118,20 @@ fn partitions_behind(
         .partitions
         .iter()
         .filter(|(_, partition)| is_short(partition));
+
     let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> = short
         .map(|(id, partition)| (*id, behind(partition)))
         .collect();
     if behind.is_empty() {
         return 0;
     }
+
     for change in plan.replica_changes() {
         if let Some(brokers) = behind.get_mut(&change.partition) {
             brokers.retain(|broker| change.from.contains(broker) && change.to.contains(broker));
         }
     }
+
     behind
         .values()
         .filter(|brokers| !brokers.is_empty())
@@ -163,6 +168,7 @@ pub fn foreign_throttles<'a>(
         .filter(may_still_show)
         .filter_map(Change::cleanup)
         .collect();
+
     let removed: BTreeMap<(SettingOwner, &str), &Option<String>> = setting_changes(&removed)
         .map(|setting| ((setting.owner, setting.name.as_str()), &setting.to))
         .collect();
@@ -249,6 +255,7 @@ mod tests {
                 }
             }
         }
+
         changes.split_off(1)
     }
 
@@ -287,6 +294,7 @@ mod tests {
             }],
             ..plan()
         };
+
         let behind = |moved| partitions_behind(&plan(moved), &topology(""), &BTreeSet::new());
         assert_eq!(behind(moved.clone()), 1);
         assert_eq!(

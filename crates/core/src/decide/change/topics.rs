@@ -26,6 +26,7 @@ impl Planner<'_> {
                 topic: topic.clone(),
             });
         }
+
         let current = count(self.cluster.partitions_of(id).count());
         let total = match wanted {
             PartitionCount::To(total) => total,
@@ -37,6 +38,7 @@ impl Planner<'_> {
         if total == current {
             return Err(ChangeRefusal::NothingToChange);
         }
+
         // While Kafka moves replicas, it lists the old and the new ones, so the replication factor
         // is unknown.
         let moving = self
@@ -47,6 +49,7 @@ impl Planner<'_> {
         if !moving.is_empty() {
             return Err(ChangeRefusal::Unhealthy { partitions: moving });
         }
+
         let limit = self.policy.limits.partitions_per_request;
         if total - current > limit {
             let count = PartitionCount::To(current.saturating_add(limit));
@@ -56,6 +59,7 @@ impl Planner<'_> {
             });
             return Err(ChangeRefusal::TooManyPartitions { limit, nearest });
         }
+
         self.check_owner(topic, &[OwnedField::Partitions(total)])?;
         let factor = self
             .cluster
@@ -68,6 +72,7 @@ impl Planner<'_> {
             ChangeWarning::KeysMoveToOtherPartitions,
             ChangeWarning::ConsumersMissRecords,
         ];
+
         let application = application(topic.text()).map(str::to_owned);
         warnings.extend(
             application.map(|application| ChangeWarning::OwnedByApplication { application }),
@@ -77,6 +82,7 @@ impl Planner<'_> {
             existing: current,
             replicas,
         };
+
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
@@ -91,6 +97,7 @@ impl Planner<'_> {
                 topic: topic.clone(),
             });
         }
+
         let metric_name = |name: &str| name.replace('.', "_");
         let mut names = self
             .cluster
@@ -104,6 +111,7 @@ impl Planner<'_> {
                 existing: existing.clone(),
             });
         }
+
         let limit = self.policy.limits.partitions_per_request;
         if partitions == 0 || partitions > limit {
             let nearest = ChangeRequest::Create {
@@ -116,6 +124,7 @@ impl Planner<'_> {
                 nearest: Box::new(nearest),
             });
         }
+
         let wanted: u16 = match profile {
             TopicProfile::Standard | TopicProfile::Critical => 3,
             TopicProfile::Scratch => 1,
@@ -128,6 +137,7 @@ impl Planner<'_> {
         if profile == TopicProfile::Critical {
             settings.insert(UNCLEAN_ELECTIONS.to_owned(), "false".to_owned());
         }
+
         let mut fields = vec![
             OwnedField::Partitions(partitions),
             OwnedField::ReplicationFactor(factor),
@@ -139,12 +149,14 @@ impl Planner<'_> {
         self.check_owner(topic, &fields)?;
         let replicas = self.place_new(TopicId::default(), 0..partitions, usize::from(factor))?;
         let mut warnings = Vec::new();
+
         if factor < wanted {
             warnings.push(ChangeWarning::FewerReplicas {
                 wanted,
                 replicas: factor,
             });
         }
+
         let step = ChangeStep::CreateTopic(TopicToCreate {
             name: topic.clone(),
             replicas,
@@ -171,6 +183,7 @@ impl Planner<'_> {
             bytes_out_per_sec: None,
             movable: true,
         };
+
         let placement = Placement::NewPartitions {
             partitions: numbers.map(new).collect(),
             replication_factor,
@@ -183,6 +196,7 @@ impl Planner<'_> {
             .into_iter()
             .map(|moved| (moved.partition, moved.new))
             .collect();
+
         Ok(by_number.into_values().collect())
     }
 }

@@ -60,6 +60,7 @@ pub fn drains<'a>(
             | ChangeRequest::Reassign { .. } => {}
         }
     }
+
     drains
 }
 
@@ -81,6 +82,7 @@ pub fn check_undo(
             ChangeStatus::Running | ChangeStatus::Paused { .. }
         )
     };
+
     match changes
         .iter()
         .find(|(id, change)| has_started(change) && is_undone(id, change))
@@ -98,6 +100,7 @@ impl Planner<'_> {
         if let Some(lost) = self.cluster.work.lost_replicas.get(&broker) {
             return self.add_lost_replicas(broker, lost);
         }
+
         let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
         match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
             Err(
@@ -130,11 +133,13 @@ impl Planner<'_> {
                 from,
                 to,
             };
+
             Some((
                 self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some(),
                 change,
             ))
         };
+
         // A partition that must wait would stop the others too. If all must, the refusal says why.
         let (waiting, possible): (Vec<_>, Vec<_>) =
             lost.iter().filter_map(add).partition(|(waits, _)| *waits);
@@ -159,6 +164,7 @@ impl Planner<'_> {
         if !past.can_undo() {
             return Err(ChangeRefusal::CannotUndo { change });
         }
+
         // The old order of the replicas alone would not end a demotion.
         if let Some(request) = past.request.opposite() {
             return plan_change(
@@ -169,6 +175,7 @@ impl Planner<'_> {
                 self.policy,
             );
         }
+
         let mut since = ChangedSince::default();
         let settings = self.old_settings(past, &mut since);
         let plan = if settings.is_empty() {
@@ -208,6 +215,7 @@ impl Planner<'_> {
                     .then(|| broker.to_string()),
                 SettingOwner::AllBrokers => Some("all brokers".to_owned()),
             };
+
             // The topic may have been deleted.
             let Some(owner) = owner else { continue };
             let current = self.own_value(change.owner, &change.name);
@@ -221,6 +229,7 @@ impl Planner<'_> {
                 since.settings.push(format!("{} of {owner}", change.name));
             }
         }
+
         old
     }
 
@@ -235,6 +244,7 @@ impl Planner<'_> {
             let Some(partition) = self.cluster.topology.partitions.get(&id) else {
                 continue;
             };
+
             // While Kafka moves a partition, it lists the old and the new replicas. The plan is
             // then refused.
             if has_same_brokers(&partition.replicas, &change.to) || partition.reassigning {
@@ -247,6 +257,7 @@ impl Planner<'_> {
                 moved_since.push(id);
             }
         }
+
         since.partitions = self.named(moved_since);
         old
     }

@@ -23,6 +23,7 @@ fn findings(fixture: &str) -> String {
             votes.join(", ")
         )
     });
+
     lines.collect()
 }
 
@@ -128,6 +129,7 @@ fn broker_that_lagged_is_judged_after_two_new_records() {
         &b1_with("timed-out", "caught-up records 1 once-lagging"),
         no_finding(),
     );
+
     check_b1(
         &format!(
             "{}incident b1 inc-5 broker_shut_down idle\n",
@@ -157,6 +159,7 @@ fn metadata_records_before_the_failure_do_not_count() {
             LeaderUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
     );
+
     check(
         &seen_early_by_n3.replace("caught-up records 0", "caught-up records 1"),
         expect![[r#"
@@ -278,6 +281,7 @@ fn old_reports_and_abstaining_nodes_do_not_count() {
     ] {
         check(&plain(&format!("{REFUSED}{lost}\n")), expect![""]);
     }
+
     check_b1(
         &plain(&format!(
             "{REFUSED}n2 age 500ms\nn2 local-health 3\nn3 sees b1 late 20ms sent 900ms\n"
@@ -305,6 +309,7 @@ fn incident_keeps_its_finding_until_the_broker_is_healthy() {
             BrokerUnresponsive b1: n1 Undecided, n2 Undecided, n3 Undecided
         "#]],
     );
+
     check(
         &plain("incident b1 inc-5 broker_unresponsive acted\n"),
         expect![""],
@@ -347,6 +352,7 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
             BrokerShutDown b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
     );
+
     check(
         &format!(
             "{}incident b1 inc-5 broker_crashed open\n",
@@ -356,6 +362,7 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
             BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
     );
+
     check_b1(
         &format!(
             "{}incident b1 inc-5 broker_shut_down open\n",

@@ -37,6 +37,7 @@ fn random_cluster() -> impl Strategy<Value = String> {
             0..5_usize,
             1..=3_u32,
         );
+
         let partitions = prop::collection::vec(partition, 1..12);
         let observations =
             prop::collection::vec((0..3_usize, 1..=brokers, 0..6_usize, 10..900_u32), 0..8);
@@ -73,6 +74,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
     let mut text: String = (1..=brokers)
         .map(|id| format!("broker b{id} rack r{}\n", id % 2))
         .collect();
+
     for (number, (order, factor, in_sync, leader, min_isr)) in partitions.iter().enumerate() {
         let replicas = &order[..*factor];
         let chosen = |bits: usize| -> Vec<usize> {
@@ -83,11 +85,13 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
                 .map(|(_, id)| *id)
                 .collect()
         };
+
         let isr = chosen(in_sync.0);
         let elr: Vec<usize> = chosen(in_sync.1)
             .into_iter()
             .filter(|id| !isr.contains(id))
             .collect();
+
         // If the ISR is empty, the last leader is still named.
         let leader = isr
             .get(*leader)
@@ -100,6 +104,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
         let elr = join(&elr);
         text += &format!("p{number} led b{leader} of {all} isr {isr} elr {elr} min {min_isr}\n");
     }
+
     // Two nodes see b1 as unreachable, so that there is usually something to decide.
     text += "n1 sees b1 refused 90ms\nn2 sees b1 refused 80ms\n";
     for (node, broker, reachability, ms) in observations {
@@ -113,6 +118,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
         ][reachability];
         text += &format!("n{} sees b{broker} {name} {ms}ms sent 950ms\n", node + 1);
     }
+
     for (node, broker, state) in metadata_lags {
         let lag = [
             "caught-up records 0",
@@ -122,6 +128,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
         ][state];
         text += &format!("n{} metadata b{broker} {lag}\n", node + 1);
     }
+
     for extra in extras {
         text += [
             "policy approve\n",
@@ -134,6 +141,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
             "incident b1 inc-4 broker_crashed acted\n",
         ][extra];
     }
+
     text
 }
 
@@ -289,6 +297,7 @@ fn replay_names_what_was_changed_in_a_decision_record() {
             ReplayResult::Same => "same".to_owned(),
         }
     };
+
     assert!(differs(&|d| d.plan.as_mut().expect("a plan").steps.clear()).starts_with("the plan"));
     assert!(differs(&|d| d.ruling = Some(GuardRuling::Held(Vec::new()))).starts_with("the ruling"));
     assert!(
@@ -300,6 +309,7 @@ fn replay_names_what_was_changed_in_a_decision_record() {
             DecidedAction::DoNothing(Inaction::WarningOnly(FindingKind::UnregisteredButRunning)))
         .starts_with("the reason")
     );
+
     assert!(differs(&|d| d.snapshot.constraints.paused = true).starts_with("the ruling"));
     let mut other = policy.clone();
     other.limits.partitions_per_request = 2;
@@ -322,6 +332,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
         replicas: [1, 2, 3].map(BrokerId).to_vec(),
         leader: Some(BrokerId(1)),
     }];
+
     let plan = plan_failback(
         BrokerId(1),
         tanist_model::ids::IncidentId(5),
@@ -332,6 +343,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
     .expect("a plan");
     let pruned = prune_to_plan(&snapshot, &plan);
     assert_eq!(pruned.topology.partitions.len(), 100);
+
     let decision = Decision {
         finding: None,
         plan_digest: Some(plan_digest(&plan)),
@@ -341,6 +353,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
         review: None,
         verdict: DecidedAction::WouldAct,
     };
+
     assert_eq!(decision.ruling, Some(GuardRuling::Allowed));
     assert_eq!(replay(&decision, &policy), ReplayResult::Same);
 }
@@ -358,10 +371,12 @@ fn order_of_facts_does_not_change_the_digest() {
         let mut results: BTreeSet<String> = (0..3)
             .map(|_| evaluate_in_random_order(&mut rng, &snapshot, &policy))
             .collect();
+
         // Skip clusters that need no plan.
         if !results.iter().any(|result| result.contains("Some(")) {
             continue;
         }
+
         let (first, later) = if cfg!(feature = "soak") {
             (1000, 50)
         } else {
@@ -375,6 +390,7 @@ fn order_of_facts_does_not_change_the_digest() {
             return;
         }
     }
+
     panic!("only {planned} clusters needed a plan");
 }
 
@@ -392,6 +408,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
             sent_at,
         })]
     };
+
     sources.push(topology_facts(
         Arc::clone(&snapshot.topology),
         BTreeSet::new(),
@@ -405,6 +422,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
             ago(late),
         ));
     }
+
     let mut tracker = BrokerTracker::new(
         NodeId(1),
         policy,
@@ -425,6 +443,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         }
         sources.push(connection_facts(*broker, snapshot, ago(70)));
     }
+
     let brokers = |end| {
         snapshot
             .topology
@@ -441,6 +460,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
             brokers(end),
         ))
     };
+
     sources.push(
         [(48, 1540), (49, 1040), (50, 540), (51, 40)]
             .map(quorum_fact)
@@ -449,6 +469,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     while let Some(fact) = next_fact(rng, &mut sources) {
         let _ = tracker.note(&Observation { at: now, fact });
     }
+
     let mut received: Vec<_> = snapshot
         .reports
         .iter()
@@ -459,6 +480,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         .into_iter()
         .map(|(node, received)| (*node, (now, &received.report)))
         .collect();
+
     let own = tracker.report(now);
     reports.insert(NodeId(1), (now, &own));
     let inputs = SnapshotInputs {
@@ -470,6 +492,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         readings: tracker.readings(),
         constraints: &snapshot.constraints,
     };
+
     let decided = evaluate(&assemble(&inputs, policy), policy);
     let key = decided.iter().map(|evaluation| {
         (
@@ -495,6 +518,7 @@ fn metadata_of_broker(topology: &Topology, ahead: i32) -> Topology {
             .or(partition.leader);
         partition.elr.clear();
     }
+
     metadata
 }
 
@@ -511,6 +535,7 @@ fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -
     let answered = PingOutcome::Answered {
         rtt: std::time::Duration::from_millis(1),
     };
+
     let mut facts = vec![
         event_fact(ConnectionEvent::Opened),
         Fact::Ping {
@@ -520,6 +545,7 @@ fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -
             outcome: answered,
         },
     ];
+
     if observation.is_some_and(|observation| observation.reachability.is_unreachable()) {
         facts.extend(
             [
@@ -530,6 +556,7 @@ fn connection_facts(broker: BrokerId, snapshot: &Snapshot, sent_at: Timestamp) -
             .map(event_fact),
         );
     }
+
     facts
 }
 
@@ -567,11 +594,13 @@ fn blast_radius_is_named_even_if_no_node_may_vote() {
             refused("b1"),
             extra.replace("b2 is gone", &refused("b2"))
         ));
+
         evaluate(&snapshot, &policy)
             .into_iter()
             .find(|evaluation| evaluation.finding.broker == BrokerId(1))
             .and_then(|evaluation| evaluation.remedy.inaction())
     };
+
     let held = |objection| Some(Inaction::Held(vec![objection]));
     assert_eq!(
         inaction(""),
@@ -581,6 +610,7 @@ fn blast_radius_is_named_even_if_no_node_may_vote() {
         })
     );
     let racks = ["a", "b"].map(|rack| Rack(rack.to_owned())).into();
+
     assert_eq!(
         inaction("b2 is gone"),
         held(Objection::BlastRadius {

@@ -99,6 +99,7 @@ impl GuardContext<'_> {
         let Some(longest) = durations.iter().max() else {
             return 0;
         };
+
         let contradicts = |(own, age): &(&BrokerObservation, Duration)| {
             let answers = matches!(
                 own.reachability,
@@ -109,6 +110,7 @@ impl GuardContext<'_> {
                     .last_success_sent_ago
                     .is_some_and(|ago| ago.saturating_add(*age) < *longest)
         };
+
         let contradicting = self.voting_observations(broker).filter(contradicts).count();
         u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
     }
@@ -175,6 +177,7 @@ impl GuardContext<'_> {
                 observation.reachability.is_unreachable()
                     && observation.unchanged_for.saturating_add(*age) >= IGNORE_REPLACED_AFTER
             };
+
         let is_replaced = self
             .snapshot
             .outage(broker)
@@ -219,6 +222,7 @@ impl GuardContext<'_> {
         else {
             return BTreeSet::new();
         };
+
         let is_lagging = |report: &Report, id: BrokerId| {
             report
                 .brokers
@@ -229,6 +233,7 @@ impl GuardContext<'_> {
             self.all_observations(broker)
                 .any(|(report, ..)| is_lagging(report, broker) && is_lagging(report, other))
         };
+
         let answered = |(observation, age): (&BrokerObservation, Duration)| {
             observation
                 .last_success_sent_ago
@@ -240,6 +245,7 @@ impl GuardContext<'_> {
             .brokers
             .iter()
             .filter(|(_, registration)| !registration.state.is_out_of_service());
+
         brokers
             .map(|(other, _)| *other)
             .filter(|other| {
@@ -326,6 +332,7 @@ pub(super) fn blast_radius_objection(
                 .and_then(|registration| registration.rack.clone())
         })
         .collect();
+
     // With eight brokers in three racks, a rack has up to three brokers, which is more than a
     // third.
     let is_one_rack = racks_of_all.len() == 1 && !racks_of_all.contains(&None);

@@ -19,6 +19,7 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
         for moved in step.action.moves() {
             check_move(moved, &step.action, &earlier, context, objections);
         }
+
         if let Action::RemoveFromIsr { broker, moves } = &step.action {
             // If a second replica has failed too, it leaves the ISR at any moment, and the request
             // then removes a replica.
@@ -32,6 +33,7 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
                 .iter()
                 .filter(names_other_failed)
                 .flat_map(|moved| moved.partitions.iter());
+
             object_to(at_risk.collect(), Objection::MayLoseReplicas, objections);
 
             earlier.extend(
@@ -41,6 +43,7 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
             );
         }
     }
+
     check_records_at_risk(plan, context, objections);
     check_suspected_leaders(plan, context, objections);
 }
@@ -80,6 +83,7 @@ fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: 
             }
             Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
+
         if !is_allowed {
             objections.insert(Objection::Suspected(elected));
         }
@@ -122,12 +126,14 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
         | Origin::Isolation { .. }
         | Origin::Change { .. } => return,
     };
+
     let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
     for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
         let target = moved.new_leader;
         let Some(leader) = moved.leader.filter(|leader| *leader != target) else {
             continue;
         };
+
         for id in moved.partitions.iter() {
             let end = |broker: BrokerId| Some(context.snapshot.log_ends.get(&id, broker)?.offset.0);
             let unreplicated = end(leader)
@@ -138,6 +144,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
                 .records_in_per_sec
                 .get(&id, leader)
                 .unwrap_or_default();
+
             let topic = topics.entry(id.topic).or_default();
             topic.partitions.push(id);
             topic.records_per_s = topic.records_per_s.saturating_add(per_s);
@@ -147,6 +154,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             }
         }
     }
+
     for topic in topics.into_values() {
         let limit = topic
             .records_per_s
@@ -187,6 +195,7 @@ fn check_size(
         | Origin::Isolation { .. }
         | Origin::Change { .. } => limits.partitions_per_batch,
     };
+
     let moves: usize = step
         .action
         .moves()
@@ -217,6 +226,7 @@ fn check_move(
     let mut reassigning = Vec::new();
     let mut unsafe_removals = Vec::new();
     let mut halting = Vec::new();
+
     for id in moved.partitions.iter() {
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
             objections.insert(Objection::ClusterStateChanged);
@@ -225,6 +235,7 @@ fn check_move(
         if !is_reordered || !elects_new_leader {
             objections.insert(Objection::NotAPermutation { partition: id });
         }
+
         let (replicas, leader) = earlier
             .get(&id)
             .map_or((&partition.replicas, partition.leader), |before| {
@@ -236,29 +247,35 @@ fn check_move(
         {
             objections.insert(Objection::ClusterStateChanged);
         }
+
         if target_is_unhealthy || !may_lead(target, partition) {
             objections.insert(Objection::TargetNotInSync {
                 partition: id,
                 target,
             });
         }
+
         if is_reassigning(&id, partition, context) {
             reassigning.push(id);
         }
+
         if let Action::RemoveFromIsr { broker, .. } = action
             && !may_fail_over_fast(*broker, &id, partition, context)
         {
             unsafe_removals.push(id);
         }
+
         if let Action::RemoveFromIsr { .. } = action
             && !(moved.changes_every_place() && context.snapshot.knows_directories(&id, partition))
         {
             halting.push(id);
         }
     }
+
     if moved.leader != Some(target) {
         check_maintenance(target, context, objections);
     }
+
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
     object_to(halting, Objection::MayHaltControllers, objections);
     object_to(unsafe_removals, Objection::MayLoseReplicas, objections);
@@ -286,6 +303,7 @@ fn may_fail_over_fast(
         .brokers
         .iter()
         .filter(|(broker, _)| **broker != failed);
+
     let has_no_answer = snapshot
         .outage(failed)
         .is_some_and(|outage| outage.has_unanswered_failover)
@@ -295,6 +313,7 @@ fn may_fail_over_fast(
                 .iter()
                 .any(|request| request.partitions.contains(id))
         });
+
     let min_isr = snapshot
         .topology
         .topics
@@ -317,6 +336,7 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     if moves.is_empty() {
         return;
     }
+
     let mut movable = 0_usize;
     let mut reassigning = Vec::new();
     let mut out_of_sync = None;
@@ -325,16 +345,19 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
             let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
                 continue;
             };
+
             // A partition that is already in the new order is fine, because applying a step twice
             // changes nothing.
             if partition.replicas != moved.old_replicas && partition.replicas != moved.new_replicas
             {
                 continue;
             }
+
             let target = moved.new_leader;
             if matches!(step.action, Action::RemoveFromIsr { .. }) {
                 check_lists_are_accepted(&id, partition, context, objections);
             }
+
             let all_in_sync = !step.preconditions.contains(&Precondition::AllInSync)
                 || moved
                     .new_replicas
@@ -349,14 +372,17 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
             }
         }
     }
+
     if movable > 0 {
         return;
     }
+
     if let Some((partition, target)) = out_of_sync {
         objections.insert(Objection::TargetNotInSync { partition, target });
     } else if reassigning.is_empty() {
         objections.insert(Objection::ClusterStateChanged);
     }
+
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
 }
 

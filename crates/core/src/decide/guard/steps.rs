@@ -49,9 +49,11 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
         .map(|partition| partition.replicas.len())
         .max()
         .unwrap_or(0);
+
     if !context.is_registered(broker) || left < factor {
         objections.insert(Objection::NamesUnregistered(broker));
     }
+
     let alone = topology
         .partitions
         .iter()
@@ -79,6 +81,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
         if !partition.isr.contains(&broker) {
             continue;
         }
+
         let is_available = partition
             .leader
             .is_some_and(|leader| leader != broker || !unreachable);
@@ -88,6 +91,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             .topics
             .get(&id.topic)
             .and_then(|topic| topic.min_isr);
+
         let min_isr = configured.map_or(partition.replicas.len(), |min| {
             usize::from(min).min(partition.replicas.len())
         });
@@ -99,6 +103,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             under_min_isr.push(*id);
         }
     }
+
     object_to(unavailable, Objection::Collateral, objections);
     object_to(under_min_isr, Objection::MinIsr, objections);
 }
@@ -112,6 +117,7 @@ pub(super) fn check_change_step(
     let Action::Change(change) = &step.action else {
         return;
     };
+
     let named: BTreeSet<BrokerId> = match change {
         ChangeStep::Reassign { partitions } => {
             check_reassignments(partitions, context, objections);
@@ -129,6 +135,7 @@ pub(super) fn check_change_step(
         | ChangeStep::ChangeSettings { .. }
         | ChangeStep::ChangeTanist { .. } => return,
     };
+
     check_named_brokers(&named, context, objections);
 }
 
@@ -146,11 +153,13 @@ fn check_reassignments(
             objections.insert(Objection::ClusterStateChanged);
             continue;
         };
+
         if partition.reassigning || context.snapshot.reassigning.contains(&id) {
             reassigning.push(id);
         } else if partition.replicas != change.from && partition.replicas != change.to {
             objections.insert(Objection::ClusterStateChanged);
         }
+
         let min_isr = partition
             .min_isr(topology.topics.get(&id.topic))
             .unwrap_or(1);
@@ -159,6 +168,7 @@ fn check_reassignments(
             too_few.push(id);
         }
     }
+
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
     object_to(too_few, Objection::MinIsr, objections);
 }

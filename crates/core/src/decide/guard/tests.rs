@@ -101,6 +101,7 @@ fn vote_of_a_single_node_counts_only_in_mode_observe() {
             "{objections:?}"
         );
     }
+
     policy.mode = Mode::Observe;
     assert!(!matches!(
         guard(&plan, Some(&finding), &snapshot, &policy),
@@ -166,6 +167,7 @@ fn blast_radius() {
         names(&objections).contains(&"BlastRadius"),
         "{objections:?}"
     );
+
     // Two of six brokers may be unreachable if they are in the same rack.
     let six = refused("broker b4\nbroker b5\nbroker b6\n").replace(" rack b", " rack a");
     let second_of_six = "n1 sees b6 timed-out 2s\nn3 sees b6 timed-out 2s\n";
@@ -178,6 +180,7 @@ fn blast_radius() {
         names(&super::tests::objections(&other_rack, second_of_six)),
         ["BlastRadius"]
     );
+
     assert_eq!(
         names(&super::tests::objections(
             &other_rack,
@@ -199,6 +202,7 @@ fn client_traffic() {
         names(&objections(&cut_off_from_clients(), "n2 progress b1 0\n")),
         [""; 0]
     );
+
     assert_eq!(
         names(&objections(&refused(""), "n2 progress b1 3\n")),
         [""; 0]
@@ -247,6 +251,7 @@ fn may_halt_controllers() {
         objections(&refused(""), new),
         [some, others].map(Objection::MayHaltControllers)
     );
+
     assert_eq!(
         names(&objections(
             &refused(""),
@@ -255,6 +260,7 @@ fn may_halt_controllers() {
         ["MayHaltControllers"; 2]
     );
     assert_eq!(objections(&refused(""), "unknown-dirs b1\n"), []);
+
     // Two replicas trade places, and the third one stays where it is.
     let traded = objections_to_changed_plan(&refused(""), |plan| {
         edit_move(plan, |to| *to = [3, 2, 1].map(BrokerId).to_vec())
@@ -282,6 +288,7 @@ fn may_lose_replicas() {
             "{change}"
         );
     }
+
     assert_eq!(
         objections(
             &refused(""),
@@ -327,6 +334,7 @@ fn open_request() {
         names(&objections_to_unregistration(&open("p0"))),
         ["OpenRequest"]
     );
+
     assert_eq!(objections_to_unregistration(&open("p9")), []);
     assert_eq!(
         objections(&refused(""), &open("p0..p5")),
@@ -405,6 +413,7 @@ fn only_member() {
         objections_to_unregistration("p7 led b1 of 1,2 isr 1\n"),
         only
     );
+
     assert_eq!(
         objections_to_unregistration("p7 led none of 1,2 isr - elr 1\n"),
         only
@@ -433,6 +442,7 @@ fn objections_to_unregistration(change: &str) -> Vec<Objection> {
         guard(&plan, Some(&finding), &snapshot, &policy),
         GuardRuling::NeedsApproval { .. }
     ));
+
     let (snapshot, policy) = parse(&format!("{alone}{change}"));
     held(guard(&plan, Some(&finding), &snapshot, &policy))
 }
@@ -452,6 +462,7 @@ fn isolation_ruling(change: &str) -> GuardRuling {
         broker: BrokerId(1),
         by: Person("alice".to_owned()),
     };
+
     guard(
         &plan_isolation(origin, BrokerId(1), Vec::new()),
         None,
@@ -569,6 +580,7 @@ fn at_risk() {
     let offsets = "ends p1 1=60000 2=10000 3=10000\nends p2 1=20000 2=10000 3=10000\n";
     let grows = |records: u64| format!("{offsets}grows p0..p5 {records} 0\n");
     let partitions = (0..=5).map(partition).collect();
+
     // Each of the six partitions gains 499 records a second.
     let held = Objection::AtRisk {
         partitions,
@@ -582,6 +594,7 @@ fn at_risk() {
         ["AtRisk"],
         "the traffic is unknown"
     );
+
     // If the leader is dead, the records are lost in any case.
     assert_eq!(objections(&refused(""), offsets), []);
 }
@@ -608,6 +621,7 @@ fn cluster_state_changed() {
         objections_to_changed_plan(&refused(""), |plan| plan.steps.clear()),
         [Objection::ClusterStateChanged]
     );
+
     let (plan, _, snapshot, policy) = allowed_plan(&refused(""));
     assert_eq!(
         held(guard(&plan, None, &snapshot, &policy)),
@@ -651,6 +665,7 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
         let (snapshot, policy) = parse(&format!("{fixture}{change}"));
         held(guard(&plan, None, &snapshot, &policy))
     };
+
     assert_eq!(
         change("n1 sees b1 recovering 3s\nn2 sees b1 recovering 3s\n"),
         [Objection::ClusterStateChanged]
@@ -660,6 +675,7 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
         [Objection::TooManyMoves { moves: 5, limit: 4 }]
     );
     assert_eq!(names(&change("maintenance b1\n")), ["Maintenance"]);
+
     assert_eq!(
         names(&change(
             "incident b1 inc-5 broker_crashed acted\nopen-request b1 p0 b3\n"
@@ -670,6 +686,7 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
         names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")),
         ["AtRisk"]
     );
+
     assert_eq!(
         names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")),
         [""; 0]
@@ -722,6 +739,7 @@ fn step_is_sent_if_at_least_one_partition_can_still_move() {
         recheck_step(&step, "p0..p5 led b1 of 3,2,1 isr 1,2,3 min 2\n"),
         [Objection::ClusterStateChanged]
     );
+
     assert_eq!(
         names(&recheck_step(&step, "p0..p5 led b1 of 1,2,3 isr 1 min 2\n")),
         ["TargetNotInSync"]
@@ -743,6 +761,7 @@ fn long_fenced_broker_does_not_count_towards_the_blast_radius() {
         held(format!("{fenced}{}", b2_refused.replace("31s", "29s"))),
         "both may have failed together"
     );
+
     assert!(
         held(format!("{fenced}{}", b2_refused.replacen("31s", "1s", 1))),
         "only one node has seen it for long enough"
@@ -778,6 +797,7 @@ fn broker_is_not_removed_while_another_one_may_have_failed() {
         !held(&crash, &b2_may_have_failed.replacen("500ms", "100ms", 1)),
         "b2 has answered since"
     );
+
     let long_ago = crash
         .replace("400ms", "6s")
         .replace("late 100ms", "late 100ms sent 9s");

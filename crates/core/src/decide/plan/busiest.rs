@@ -40,6 +40,7 @@ pub(super) fn busiest<'c, 'a: 'c>(
     if policy.mode == Mode::Approve || changes.clone().count() <= SMALL_FAILOVER_MAX {
         return BTreeSet::new();
     }
+
     // A replica keeps its rate of records when it stops growing, so a partition that was busy
     // yesterday still has one. The rate of bytes is that of the last half minute, but a new
     // producer does not show in it yet.
@@ -58,11 +59,13 @@ pub(super) fn busiest<'c, 'a: 'c>(
                 .max()
                 .unwrap_or(0)
         };
+
         (
             fastest(&snapshot.bytes_in_per_sec) > 0,
             fastest(&snapshot.records_in_per_sec),
         )
     };
+
     let mut written: Vec<_> = changes.map(|change| (traffic(change), change)).collect();
     written.retain(|(traffic, _)| *traffic != (false, 0));
     written.sort_by_key(|(traffic, change)| (Reverse(*traffic), change.id));
@@ -72,6 +75,7 @@ pub(super) fn busiest<'c, 'a: 'c>(
             .filter(move |(_, change)| change.topic_kind == kind)
             .map(|(_, change)| change.id)
     };
+
     of_kind(TopicKind::Internal)
         .take(INTERNAL_MAX)
         .chain(of_kind(TopicKind::User))

@@ -57,6 +57,7 @@ pub(super) fn choose_leaders<'a>(
     let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
+
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
     let mut log_ends = snapshot.log_ends.sorted_lookup();
@@ -68,6 +69,7 @@ pub(super) fn choose_leaders<'a>(
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
             continue;
         };
+
         ends.clear();
         ends.extend(
             partition
@@ -83,6 +85,7 @@ pub(super) fn choose_leaders<'a>(
                 .max()
                 .unwrap_or(0)
         };
+
         let kind = kind_of_topic(topic);
         let load = PartitionLoad {
             records_per_s: fastest(&mut records_in),
@@ -98,6 +101,7 @@ pub(super) fn choose_leaders<'a>(
             chosen.no_eligible_replica.push(*id);
             continue;
         };
+
         scorer.assign_leader(leader, load);
         let mut order = reorder(&partition.replicas, leader, broker);
         order.sort_by_key(|replica| failed.contains(replica));
@@ -110,6 +114,7 @@ pub(super) fn choose_leaders<'a>(
             unreplicated_records: unreplicated_records(&ends, partition.leader, leader),
         });
     }
+
     chosen.choices = groups.finish();
     chosen
 }
@@ -149,6 +154,7 @@ impl ChoiceGroups {
                 candidates,
             }
         };
+
         kinds.map(choice).collect()
     }
 }
@@ -186,6 +192,7 @@ pub(super) fn records_at_risk(
             .zip(unreplicated)
             .map(|(sum, more)| sum.saturating_add(more));
     }
+
     let of_topic = |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk {
         partitions: ids.into_iter().collect(),
         records,

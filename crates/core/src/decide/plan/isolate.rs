@@ -28,6 +28,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
     let Some(limits) = &snapshot.constraints.isolation else {
         return false;
     };
+
     let Some(record) = snapshot
         .constraints
         .brokers
@@ -49,6 +50,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         FindingKind::DiskStalled => Some(finding.unreachable_for),
         _ => None,
     };
+
     let Some(hangs_for) = hangs_for else {
         return false;
     };
@@ -60,6 +62,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         .loads
         .get(&finding.broker)
         .is_none_or(|load| load.shared_isrs == 0);
+
     // If the broker has just begun to lag, the guard will soon allow the plan without a person.
     let is_missed_by_kafka = if stalled_for.is_zero() {
         is_in_no_isr && finding.catch_up.state == MetadataLagState::CaughtUp

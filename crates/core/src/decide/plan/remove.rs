@@ -52,6 +52,7 @@ pub(super) fn removals<'a>(
         .iter()
         .find_map(|broker| objection_to_all(*broker, snapshot, policy));
     let brokers = snapshot.topology.brokers.keys().copied();
+
     // The request elects the leader again, which the guard allows only for a healthy broker.
     let unfit_leaders: BTreeSet<BrokerId> = brokers
         .clone()
@@ -83,6 +84,7 @@ pub(super) fn removals<'a>(
             .copied()
             .or(partition.leader)
             .filter(|leader| *leader != broker);
+
         // Under a new leader, a stalled follower may copy again. Under the same one, it would only
         // stay in the ISR for longer.
         let waits_for_another = leader == partition.leader
@@ -90,6 +92,7 @@ pub(super) fn removals<'a>(
                 .isr
                 .iter()
                 .any(|member| *member != broker && snapshot.writes_wait_for(*member, id));
+
         // The first list of the request would name a broker that is about to leave the ISR (see
         // `objection_to`).
         let has_second_failure = failed_members.next().is_some()
@@ -99,6 +102,7 @@ pub(super) fn removals<'a>(
                 .iter()
                 .any(|member| *member != broker && unfit_followers.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
+
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
         let mut followers = partition
             .isr
@@ -159,6 +163,7 @@ pub(super) fn why_writes_wait(
         .filter(needs_broker)
         .map(|(id, ..)| *id)
         .collect();
+
     if left_in_isr.is_empty() {
         NoPlan::NothingAffected
     } else if needed.is_empty() {
@@ -237,6 +242,7 @@ fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> 
         .unwrap_or(0);
     let to_second = 1;
     let to_last = count.minus(1);
+
     // With two replicas, the only possible turn may put the failed broker first.
     let mut fallback = None;
     for places in [to_leader, to_second, to_last] {
@@ -249,6 +255,7 @@ fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> 
         }
         fallback = fallback.or(Some(places));
     }
+
     fallback.unwrap_or(0)
 }
 
@@ -312,12 +319,14 @@ fn objection_to(
         .iter()
         .filter(|(other, _)| **other != broker);
     let mut open_requests = of_others.flat_map(|(_, record)| &record.open_requests);
+
     // If Kafka refused only the lists with the failed broker, it would no longer be a replica.
     // Before Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
     let is_known = |broker: &BrokerId| {
         let known = snapshot.topology.brokers.get(broker);
         known.is_some_and(|registration| registration.state != BrokerState::Unknown)
     };
+
     // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
     // based on it could overwrite the reassignment or cost replicas. So the actuator reads the
     // partitions and the reassignments again just before it sends the request, and asks whether

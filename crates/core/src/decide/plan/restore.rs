@@ -52,6 +52,7 @@ pub(super) fn restore(
             Reverse(rate),
         )
     });
+
     let Some((first, rest)) = changes.split_first() else {
         return Err(if waiting.is_empty() {
             NoPlan::NothingToRestore
@@ -59,6 +60,7 @@ pub(super) fn restore(
             NoPlan::NoEligibleReplica(waiting.into_iter().collect())
         });
     };
+
     let preconditions = preconditions(&origin, condition);
     let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
     steps.push_elections(StepCondition::Immediately, [first], &preconditions);
@@ -131,16 +133,19 @@ fn partition_moves<'a>(
         let Some(leader) = original.replicas.first().copied() else {
             continue;
         };
+
         for id in original.partitions.iter() {
             // Skip partitions that were deleted, or whose replicas somebody else has replaced.
             let Some(partition) = snapshot.topology.partitions.get(&id) else {
                 continue;
             };
+
             if !has_same_brokers(&partition.replicas, &original.replicas)
                 || is_restored(partition, original)
             {
                 continue;
             }
+
             if may_move(&id, partition, original, condition, snapshot)
                 && may_lead_again(leader, partition, origin, snapshot, policy)
             {
@@ -157,6 +162,7 @@ fn partition_moves<'a>(
             }
         }
     }
+
     changes.sort_by_key(|change| (change.topic_kind, change.id));
     changes.dedup_by_key(|change| change.id);
     (changes, waiting)

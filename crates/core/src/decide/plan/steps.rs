@@ -146,6 +146,7 @@ fn group_moves(changes: &[&PartitionMove<'_>]) -> Vec<Move> {
         );
         groups.entry(key).or_default().push(change.id);
     }
+
     let as_move =
         |((from, to, leader, leader_epoch, new_leader), ids): (Key<'_>, Vec<PartitionId>)| Move {
             partitions: ids.into_iter().collect(),
@@ -155,6 +156,7 @@ fn group_moves(changes: &[&PartitionMove<'_>]) -> Vec<Move> {
             new_replicas: to.to_vec(),
             new_leader,
         };
+
     groups.into_iter().map(as_move).collect()
 }
 
@@ -169,6 +171,7 @@ pub(super) fn original_orders<'a>(
             .or_default()
             .push(id);
     }
+
     let original =
         |((replicas, leader), ids): ((&[BrokerId], _), Vec<PartitionId>)| OriginalAssignment {
             partitions: ids.into_iter().collect(),

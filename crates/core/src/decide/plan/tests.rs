@@ -70,6 +70,7 @@ fn partitions_that_the_broker_only_follows_need_its_removal_too() {
               allowed
         "#]],
     );
+
     check(
         &crashed(followed).replace("led b1 of 1,2,3", "led b2 of 2,1,3"),
         expect![[r#"
@@ -126,6 +127,7 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
         };
         plan_for(&finding, &snapshot, &policy).map(|plan| plan.steps[0].action.name())
     };
+
     assert_eq!(
         plan_as(FindingKind::LeaderUnreachable, "1,2,3"),
         Err(NoPlan::NothingAffected)
@@ -138,6 +140,7 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
         plan_as(FindingKind::BrokerUnresponsive, "1,2,3"),
         Ok("Unregister")
     );
+
     // The first plan had to leave out p6.
     let (snapshot, policy) = parse(
         &(acted.replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 2,3")
@@ -145,9 +148,11 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     );
     let later = plan_for(&detect(&snapshot, &policy)[0], &snapshot, &policy).unwrap();
     assert_eq!(later.steps[0].action.name(), "RemoveFromIsr");
+
     // Kafka has not answered the removal twice, so it is not sent again.
     let unanswered = crashed("broker b4\nincident b1 inc-5 leader_unreachable unanswered\n");
     assert_eq!(plan(&unanswered).steps[0].action.name(), "ReorderAndElect");
+
     // Here it has never left the ISR, because writes would still be refused.
     let needed = Err(NoPlan::BrokerNeeded((0..=5).map(partition).collect()));
     assert_eq!(plan_as(FindingKind::BrokerUnresponsive, "1,2"), needed);
@@ -186,11 +191,13 @@ fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
                 .map(|moved| moved.partitions.len())
                 .sum::<usize>()
         };
+
         plan.steps
             .iter()
             .map(|step| (step.action.name(), moved(step)))
             .collect()
     };
+
     assert_eq!(steps("unknown-dirs b1\n"), [("RemoveFromIsr", 6)]);
     let two_unknown = "unknown-dirs b1\nunknown-dirs b3\n";
     assert_eq!(
@@ -240,6 +247,7 @@ fn fast_failover_risks_one_replica_at_most() {
         let elected = plan.steps.last().map(|step| step.action.name());
         assert_eq!(elected, Some("ReorderAndElect"), "{change}");
     }
+
     assert_eq!(
         plan(&crashed("untested-release\npolicy fast-failover always\n")).left_in_isr,
         []
@@ -257,6 +265,7 @@ fn live_leader_alone_in_the_isr_is_unregistered_after_an_approval() {
               needs approval: costly by 1
         "#]],
     );
+
     let (snapshot, policy) = parse(&cut_off.replace("isr 1,2,3 min 2", "isr 1 min 2"));
     let finding = detect(&snapshot, &policy).remove(0);
     let all = (0..=5).map(partition).collect();
@@ -354,6 +363,7 @@ fn every_reason_against_a_replica_is_reported() {
             "{reason}: b3 should lead: {choices}"
         );
     }
+
     let moving = show_choices(&plan(&refused("reassigning p0\n")));
     assert!(
         moving.contains("p0: none, Kafka b2\n  b1 FailedBroker\n  b2 Reassigning\n"),
@@ -388,6 +398,7 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
             half * 5000 + 2499
         ));
     }
+
     let plan = plan(&fixture);
     let leads = |broker: i32| -> usize {
         let choices = plan
@@ -396,6 +407,7 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
             .filter(|choice| choice.chosen == Some(BrokerId(broker)));
         choices.map(|choice| choice.partitions.len()).sum()
     };
+
     // b4 is in the same rack as the failed broker, so all others are better.
     assert_eq!([2, 3, 4, 5].map(leads).iter().sum::<usize>(), 10_000);
     assert!(
@@ -406,6 +418,7 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
         "{:?}",
         [2, 3, 4, 5].map(leads)
     );
+
     assert!(plan.choices.len() < 40, "{} choices", plan.choices.len());
 }
 
@@ -431,6 +444,7 @@ fn plan_states_the_records_at_risk() {
             .collect::<Vec<_>>(),
         [Some(600)]
     );
+
     let silent = plan(&refused("ends p0 2=1000 3=1000\n"));
     assert_eq!(
         silent

@@ -55,6 +55,7 @@ impl DailyTraffic {
             .today
             .measured
             .saturating_add(newest.map(since).unwrap_or_default());
+
         let leads = |id: &PartitionId| {
             topology
                 .partitions
@@ -67,6 +68,7 @@ impl DailyTraffic {
             .map(|(id, _)| *id)
             .filter(leads)
             .collect();
+
         if let Some((before, led_before)) = self.last_readings.get(&broker) {
             let interval_ms = u64::try_from(since(*before).as_millis()).unwrap_or_default();
             for (id, bytes_per_s) in dirs
@@ -78,6 +80,7 @@ impl DailyTraffic {
                 *bytes = bytes.saturating_add(bytes_per_s.saturating_mul(interval_ms) / 1000);
             }
         }
+
         self.last_readings.insert(broker, (at, led));
         if self.today.measured >= DAY {
             self.yesterday = std::mem::take(&mut self.today);

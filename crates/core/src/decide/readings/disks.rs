@@ -46,6 +46,7 @@ impl Disks {
             let bytes = dir
                 .volume_bytes
                 .filter(|(total, _)| !dir.offline && *total != 0);
+
             // Directories on the same volume report the same bytes.
             let position = bytes.and_then(|bytes| known.iter().position(|other| *other == bytes));
             if let (None, Some((total, free))) = (position, bytes) {
@@ -55,6 +56,7 @@ impl Disks {
                     used: total.saturating_sub(free),
                 });
             }
+
             let volume =
                 position.or_else(|| bytes.and_then(|_| disks.volumes.len().checked_sub(1)));
             let takes_replicas = !dir.offline && dir.cordoned != Some(true);
@@ -64,11 +66,13 @@ impl Disks {
                 takes_replicas,
             });
         }
+
         for dir in reading.replica_dirs.values() {
             if let Some(dir) = disks.dirs.get_mut(*dir) {
                 dir.replicas += 1;
             }
         }
+
         (!disks.volumes.is_empty()).then_some(disks)
     }
 
@@ -105,6 +109,7 @@ impl Disks {
             .iter()
             .enumerate()
             .filter(|(_, dir)| dir.takes_replicas);
+
         // Among equal ones, expect the worst.
         let (position, _) =
             open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;
@@ -113,6 +118,7 @@ impl Disks {
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
             volume.used = volume.used.saturating_add(bytes);
         }
+
         Some(position)
     }
 

@@ -48,6 +48,7 @@ impl CertainReplicas {
                 since: reading.sent_at,
             };
         };
+
         let waiting = still_there(&before.waiting);
         if reading.sent_at.since(before.since) < DIRECTORY_REPORTED_AFTER {
             return Self {
@@ -56,6 +57,7 @@ impl CertainReplicas {
                 since: before.since,
             };
         }
+
         Self {
             certain: Arc::new(waiting),
             waiting: all(),
@@ -80,6 +82,7 @@ impl BrokerLogDirs {
         if interval < RATE_INTERVAL_MIN {
             return self.bytes_per_s.clone();
         }
+
         let mut known = self
             .bytes_per_s
             .iter()
@@ -98,6 +101,7 @@ impl BrokerLogDirs {
             };
             rates.extend(rate.map(|rate| (*id, rate)));
         }
+
         Some(Arc::new(rates.into_iter().collect()))
     }
 
@@ -122,10 +126,12 @@ impl BrokerLogDirs {
                 .replica_dirs
                 .extend(dir.filter(|_| self.dirs().len() > 1).map(|dir| (id, dir)));
         }
+
         for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
             let volume = disks.as_ref().and_then(|disks| disks.volume(position));
             dir.volume_bytes = volume.map(|volume| (volume.total, volume.free()));
         }
+
         after
     }
 

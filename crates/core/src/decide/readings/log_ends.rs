@@ -133,6 +133,7 @@ impl BrokerLogEnds {
                 grew_fast_after: None,
             },
         });
+
         let mut fresh = rows.peekable();
         let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
         for known in self.replicas() {
@@ -151,6 +152,7 @@ impl BrokerLogEnds {
                 None => known,
             });
         }
+
         merged.extend(fresh);
         self.replace(&merged);
     }

@@ -41,6 +41,7 @@ impl Acknowledged {
         if Some(reading.sent_at) <= known.read_at {
             return Vec::new();
         }
+
         let mut taken_over = BTreeSet::new();
         let mut lost = Vec::new();
         let leads = |id: &PartitionId| {
@@ -61,6 +62,7 @@ impl Acknowledged {
             else {
                 continue;
             };
+
             let end_now = reading
                 .log_ends
                 .get(id)
@@ -73,6 +75,7 @@ impl Acknowledged {
                 .into_iter()
                 .chain(end_before.map(|(end, _)| end.offset))
                 .min();
+
             let records = end.map_or(0, |end| acknowledged.0.saturating_sub(end.0));
             if records > 0 {
                 lost.push((
@@ -86,6 +89,7 @@ impl Acknowledged {
                 ));
             }
         }
+
         for own in self
             .0
             .values_mut()
@@ -93,6 +97,7 @@ impl Acknowledged {
         {
             Arc::make_mut(&mut own.offsets).retain(|id, _| !taken_over.contains(id));
         }
+
         // A partition without a leader may get one that lacks records.
         let has_no_leader = |id: &PartitionId| {
             topology
@@ -104,6 +109,7 @@ impl Acknowledged {
         for (id, offset) in known.offsets.iter().filter(|(id, _)| has_no_leader(id)) {
             offsets.entry(*id).or_insert(*offset);
         }
+
         self.0.insert(
             new_leader,
             HighWatermarks {

@@ -67,6 +67,7 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
             .into(),
         )
     };
+
     let mut readings = Readings::default();
     readings.note_offsets(&reading(at(1), 0, 10));
     readings.note_offsets(&reading(at(3), 1, 20));
@@ -77,6 +78,7 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
             .map(|(id, end)| (id.number, end.offset.0))
             .collect()
     };
+
     assert_eq!(since(1), [(0, 10), (1, 20)]);
     assert_eq!(since(2), [(1, 20)], "the newer of two readings counts");
     assert_eq!(since(4), []);
@@ -96,6 +98,7 @@ fn log_ends_of_deleted_topics_are_dropped() {
             numbers.map(|number| (partition(number), end)).collect(),
         )
     };
+
     readings.note_topology(&topology_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
     let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
@@ -126,6 +129,7 @@ fn last_growth_rate_is_kept_when_a_log_stops_growing() {
             .first()
             .map(|(_, rate)| *rate)
     };
+
     assert_eq!(rate(1000, 10), None);
     assert_eq!(rate(6000, 5010), Some(1000));
     assert_eq!(rate(6300, 5011), Some(1000), "the interval is too short");
@@ -136,6 +140,7 @@ fn last_growth_rate_is_kept_when_a_log_stops_growing() {
         Some(1000),
         "no growth, as after a leader failure"
     );
+
     assert_eq!(rate(20_300, 5), Some(1000), "the log was truncated");
 }
 
@@ -151,6 +156,7 @@ fn incoming_bytes_need_two_log_dir_readings() {
         readings.note_log_dirs(&log_dirs_reading(broker, at(ms), Vec::new(), bytes));
         readings.disk_usage[&BrokerId(broker)]
     };
+
     assert_eq!(usage(1000, 1, [100, 1000]), (1100, None));
     assert_eq!(usage(11_000, 1, [50_100, 2000]), (52_100, Some(5000)));
     assert_eq!(
@@ -175,6 +181,7 @@ fn loads_count_leaders_replicas_and_shared_isrs() {
         [1, 2, 3].map(|broker| of(broker).internal_partitions_led),
         [0; 3]
     );
+
     let own = broker_loads(
         &parse(&format!(
             "{PLAIN}p0..p3 led b2 of 1,2,3 isr 1,2,3 internal\n"
@@ -189,6 +196,7 @@ fn loads_count_leaders_replicas_and_shared_isrs() {
         ),
         (4, 4)
     );
+
     assert_eq!(
         (of(2).partitions_led, of(2).replicas, of(2).shared_isrs),
         (0, 6, 6)
@@ -213,6 +221,7 @@ fn newer_metadata_shows_which_moves_have_ended() {
             .map(|id| id.number)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(moving(at(1)), [0, 1, 9]);
     assert_eq!(moving(at(3)), [1], "a replica is not in sync yet");
 }
@@ -238,11 +247,13 @@ fn writes_wait_for_followers_that_stop_copying() {
                 high_watermarks,
             });
         }
+
         readings
             .partitions_that_wait()
             .flat_map(|waiting| waiting.followers)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(waits(&mut readings, 0, [100, 100, 100], 100), []);
     // The leader has just got a record. The followers may fetch it in a moment.
     assert_eq!(waits(&mut readings, 5, [101, 100, 100], 100), []);
@@ -255,11 +266,13 @@ fn writes_wait_for_followers_that_stop_copying() {
         [],
         "the high watermark moves"
     );
+
     assert_eq!(
         waits(&mut readings, 20, [300, 250, 150], 150),
         [BrokerId(3)]
     );
     assert_eq!(waits(&mut readings, 25, [300, 300, 300], 299), []);
+
     // Both have the last record, but the leader does not learn it.
     assert_eq!(
         waits(&mut readings, 30, [300, 300, 300], 299),
@@ -283,6 +296,7 @@ fn lost_records_are_noticed() {
                 let Some(offset) = offset.map(Offset) else {
                     continue;
                 };
+
                 let led = (broker == *leader).then_some((partition(0), offset));
                 let log_ends = [(
                     partition(0),
@@ -292,6 +306,7 @@ fn lost_records_are_noticed() {
                     },
                 )]
                 .into();
+
                 let high_watermarks = led.into_iter().collect();
                 readings.note_offsets(&OffsetsReading {
                     broker: BrokerId(broker),
@@ -300,6 +315,7 @@ fn lost_records_are_noticed() {
                     high_watermarks,
                 });
             }
+
             let records: u64 = readings
                 .lost_records
                 .values()
@@ -308,24 +324,28 @@ fn lost_records_are_noticed() {
             assert_eq!(records, *lost, "round {number} of {rounds:?}");
         }
     };
+
     // An unclean election: 500 records are missing.
     check(&[
         (1, [Some(1500), Some(1000)], 0),
         (2, [None, Some(1000)], 500),
         (2, [Some(1000), Some(1000)], 500),
     ]);
+
     // Producers have already sent more than that again.
     check(&[
         (1, [Some(1500), Some(1000)], 0),
         (1, [None, Some(1000)], 0),
         (2, [None, Some(9000)], 500),
     ]);
+
     // The only copy comes back on an empty disk.
     check(&[
         (1, [Some(1500), None], 0),
         (1, [None, None], 0),
         (1, [Some(0), None], 1500),
     ]);
+
     // A follower catches up, and takes over.
     check(&[
         (1, [Some(1500), Some(1000)], 0),

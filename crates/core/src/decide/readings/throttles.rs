@@ -46,12 +46,14 @@ impl Readings {
         let Some(topology) = self.topology() else {
             return sums;
         };
+
         let [_, setting] = THROTTLED_REPLICAS;
 
         for (topic, settings) in self.topic_settings.iter() {
             let Some(named) = settings.get(setting).filter(|named| !named.is_empty()) else {
                 continue;
             };
+
             let named: BTreeSet<&str> = named.split(',').collect();
             for (id, partition) in topology.partitions_of(*topic) {
                 let growth = partition
@@ -71,6 +73,7 @@ impl Readings {
                 }
             }
         }
+
         sums
     }
 }

@@ -113,6 +113,7 @@ impl WaitingWrites {
                     .filter(|known| known.high_watermark == *offset);
                 let since = known.map_or(reading.sent_at, |known| known.since);
                 let has_stopped = reading.sent_at.since(since) >= STOPPED_AFTER;
+
                 // With too few replicas in sync, the high watermark stands still although all of
                 // them copy (KIP-966).
                 let has_enough = |partition: &&Partition| {
@@ -122,6 +123,7 @@ impl WaitingWrites {
                     .partitions
                     .get(id)
                     .filter(|partition| has_stopped && has_enough(partition));
+
                 let isr = partition
                     .map(|partition| partition.isr.clone())
                     .unwrap_or_default();
@@ -146,6 +148,7 @@ impl WaitingWrites {
                     },
                 )
             });
+
         let waiting: Vec<_> = waiting.collect();
         self.0
             .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
@@ -204,6 +207,7 @@ impl WaitingWrites {
                 let are_behind = followers
                     .iter()
                     .any(|broker| write.is_lacked_at(log_end(*broker)));
+
                 (!followers.is_empty()).then_some(WaitingPartition {
                     id: *id,
                     partition,
@@ -254,11 +258,13 @@ impl WaitingWrite {
         {
             return Vec::new();
         }
+
         let lacks_records = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
         let behind: Vec<BrokerId> = in_sync.iter().copied().filter(lacks_records).collect();
         if !behind.is_empty() {
             return behind;
         }
+
         // The leader also waits for a follower that has almost caught up
         // (`Partition.shouldWaitForReplicaToJoinIsr`).
         let is_joining = |broker: &BrokerId| {
@@ -270,6 +276,7 @@ impl WaitingWrite {
             .copied()
             .filter(is_joining)
             .collect();
+
         // If all followers have the last record, their next requests do not reach the leader.
         if joining.is_empty() { in_sync } else { joining }
     }

@@ -30,9 +30,11 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
             observation(broker, decision, policy).filter(|seen| is_silent(seen))?,
         ))
     })?;
+
     if tried.detect.timeout == policy.detect.timeout {
         return None;
     }
+
     let silent_for = seen.silent_for?;
     let mut end = SilenceEnd::NotRecorded;
     let mut lasted = silent_for;
@@ -40,6 +42,7 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
         let Some(seen) = observation(broker, decision, policy) else {
             continue;
         };
+
         let since_began = decision
             .snapshot
             .taken_at
@@ -61,8 +64,10 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
             }
             None => {}
         }
+
         break;
     }
+
     // A broker that had paused before gets more time than the setting says.
     let tried_timeout = match policy.detect.timeout < seen.timeout {
         true => seen

@@ -38,6 +38,7 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
                 .map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
         }))
     });
+
     let bodies = [Body::PolicyChanged {
         settings: policy.settings(),
     }]
@@ -58,12 +59,14 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
             incident,
             body,
         };
+
         AuditEntry {
             index: RecordIndex(index),
             hash: None,
             record,
         }
     };
+
     (4..).zip(bodies).map(entry).collect()
 }
 
@@ -167,6 +170,7 @@ fn timeout_is_compared_with_the_silence() {
         "{PLAIN}{}incident b1 inc-4 broker_unresponsive acted",
         seen("recovering 500ms")
     );
+
     let entries = incident(&[(0, &silent), (2, &back)]);
     let headline = |entries, set| text(entries, set).split("\n\n").next().unwrap().to_owned();
     let cases = [
@@ -200,6 +204,7 @@ fn differences_and_mistakes_are_explained() {
     let Body::Decided(decision) = &mut entries[1].record.body else {
         panic!("no decision")
     };
+
     decision.snapshot.constraints.paused = true;
     texts.push(text(&entries, ""));
     expect![[r#"

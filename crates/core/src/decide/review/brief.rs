@@ -36,6 +36,7 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
             | Origin::Change { .. },
         ) => {}
     }
+
     let failed = finding.map(|finding| finding.broker);
     statements.extend(about_new_leaders(&leaders, failed, snapshot));
     statements.extend(about_side_effects(finding, plan, snapshot));
@@ -45,6 +46,7 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
             partitions: count(partitions.len()),
         });
     }
+
     let others = leaders
         .keys()
         .copied()
@@ -75,6 +77,7 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         ChangeRequest::Reassign { .. } => RequestedChange::Reassign,
         ChangeRequest::Undo { .. } => RequestedChange::Undo,
     };
+
     let concern = |warning: &ChangeWarning| match warning {
         W::DeletesRecords => Some(Concern::Deletes),
         W::UncleanElections | W::ForgetsCompleteCopies { .. } => Some(Concern::LosesRecords),
@@ -87,6 +90,7 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         W::EndsFailover => Some(Concern::NoFailover),
         _ => None,
     };
+
     let concerns: BTreeSet<Concern> = plan.warnings.iter().filter_map(concern).collect();
     let undo = if plan.can_undo() {
         Statement::CanBeUndone
@@ -96,6 +100,7 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
     let copied = plan.preview.bytes.map(|bytes| Statement::CopiesData {
         gigabytes: bytes.div_ceil(1_000_000_000),
     });
+
     let statements = concerns
         .into_iter()
         .map(Statement::Concern)
@@ -133,6 +138,7 @@ fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<P
         Action::Isolate { broker } => Some(PlannedChange::Isolate { broker: *broker }),
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => None,
     });
+
     let new_leaders = match failed {
         _ if to.is_empty() => None,
         Some(from) => Some(PlannedChange::ReplaceLeader { from, to }),
@@ -160,12 +166,14 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
             nodes: count(seen().count()),
             voters,
         };
+
         let is_certain = voters / 2 < count(seen().filter(|seen| seen.is_certain).count());
         return [failure]
             .into_iter()
             .chain((!is_certain).then_some(Statement::UncertainCause))
             .collect();
     }
+
     let votes = |ballot: Ballot| {
         count(
             finding
@@ -175,6 +183,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
                 .count(),
         )
     };
+
     let mut statements = vec![Statement::Unreachable {
         broker,
         nodes: votes(Ballot::Unreachable),
@@ -188,6 +197,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
             voters,
         });
     }
+
     statements.push(match finding.catch_up.state {
         MetadataLagState::Lagging(_) | MetadataLagState::Missing => {
             Statement::LagsInMetadata { broker }
@@ -199,6 +209,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
             Statement::MetadataLagUnknown { broker }
         }
     });
+
     let waiting = snapshot
         .loads
         .get(&broker)
@@ -209,6 +220,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
             partitions: waiting,
         });
     }
+
     statements.push(match finding.client_traffic {
         ClientTraffic::Active(_) => Statement::ClientsWrite { broker },
         ClientTraffic::None => Statement::NoClientWrites { broker },
@@ -252,6 +264,7 @@ fn about_new_leaders(
             .iter()
             .map(|id| records_behind(broker, *id, snapshot))
             .collect();
+
         if known().any(|partition| !partition.isr.contains(&broker)) {
             not_in_sync.push(broker);
         } else if let Some(lags) = lags {
@@ -260,10 +273,12 @@ fn about_new_leaders(
         } else {
             unknown.push(broker);
         }
+
         if failed.is_some_and(|failed| share_rack(broker, failed, snapshot)) {
             same_rack.push(broker);
         }
     }
+
     let mut statements = Vec::new();
     if !in_sync.is_empty() {
         statements.push(Statement::InSync {
@@ -271,20 +286,24 @@ fn about_new_leaders(
             records_behind_max,
         });
     }
+
     if !not_in_sync.is_empty() {
         statements.push(Statement::NotInSync {
             brokers: not_in_sync,
         });
     }
+
     if !unknown.is_empty() {
         statements.push(Statement::LagUnknown { brokers: unknown });
     }
+
     if let (Some(failed), false) = (failed, same_rack.is_empty()) {
         statements.push(Statement::SameRack {
             brokers: same_rack,
             failed,
         });
     }
+
     statements
 }
 
@@ -303,6 +322,7 @@ fn about_side_effects(
             brokers: finding.unreachable_brokers,
         });
     }
+
     let records = plan
         .records_at_risk
         .iter()
@@ -311,11 +331,13 @@ fn about_side_effects(
     if records > 0 {
         statements.push(Statement::RecordsAtRisk { records });
     }
+
     if !snapshot.reassigning.is_empty() {
         statements.push(Statement::Reassigning {
             partitions: count(snapshot.reassigning.len()),
         });
     }
+
     statements
 }
 
@@ -352,6 +374,7 @@ fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Opt
                 .0,
         )
     };
+
     Some(offset(partition.leader?)?.saturating_sub(offset(broker)?))
 }
 

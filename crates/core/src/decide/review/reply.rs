@@ -30,6 +30,7 @@ pub fn reply_schema(brief: &ReviewBrief) -> Value {
     let list = |ids: Value, min: usize| json!({ "type": "array", "items": { "type": "string", "enum": ids }, "minItems": min, "maxItems": CITED_MAX });
     let statements = json!(StatementId::first(brief.statements.len()).collect::<Vec<_>>());
     let verdict = json!({ "type": "string", "enum": ReviewVerdict::VARIANTS });
+
     // A short, plain sentence keeps small models fast.
     let properties = match &brief.rule_check {
         None => json!({
@@ -44,6 +45,7 @@ pub fn reply_schema(brief: &ReviewBrief) -> Value {
             "verdict": verdict,
         }),
     };
+
     let required: Vec<&String> = properties
         .as_object()
         .into_iter()
@@ -65,6 +67,7 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
     if text.len() > REPLY_BYTES_MAX {
         return Err(NoReview::TooLarge);
     }
+
     let answer = text
         .rsplit_once(THOUGHTS_END)
         .map_or(text, |(_, answer)| answer);
@@ -78,6 +81,7 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
         Some(Err(error)) if error.is_eof() => return Err(NoReview::Truncated),
         Some(Err(_)) | None => return Err(NoReview::Malformed),
     };
+
     // Two answers may contradict each other.
     let rest = object.get(objects.byte_offset()..).unwrap_or_default();
     if rest.contains('{') {
@@ -93,6 +97,7 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     if reply.because.len() > CITED_MAX {
         return Err(NoReview::Malformed);
     }
+
     let cited: Option<Vec<&Statement>> = reply
         .because
         .iter()
@@ -111,11 +116,13 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     if !is_supported {
         return Err(NoReview::Unsupported);
     }
+
     // The prompt asks for "none" because small models copy that word, but ramble in place of an
     // empty text.
     if reply.comment == "none" || !is_true_to(&reply.comment, &cited, brief) {
         reply.comment.clear();
     }
+
     Ok(reply)
 }
 
@@ -139,6 +146,7 @@ fn validate_rule_check(
     if breaks.is_empty() && !is_supported && reply.verdict != ReviewVerdict::Approve {
         return Err(NoReview::Unsupported);
     }
+
     let because = if is_supported {
         reply.because
     } else {
@@ -150,6 +158,7 @@ fn validate_rule_check(
         .filter(|letter| !letter.is_control())
         .take(COMMENT_BYTES_MAX)
         .collect();
+
     Ok(ModelReply {
         because,
         verdict: reply.verdict,

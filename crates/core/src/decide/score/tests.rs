@@ -162,6 +162,7 @@ fn cordoned_broker_is_not_eligible() {
     );
     let (snapshot, policy) = parse(&text);
     let evaluations = evaluate(&snapshot, &policy);
+
     expect![[r#"
         LeaderUnreachable b1, leads 6, unreachable 1
           1. Immediately RemoveFromIsr p0..p2(3) 1,2,3->2,3,1 p5 1,2,3->3,1,2

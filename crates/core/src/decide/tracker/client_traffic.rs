@@ -114,6 +114,7 @@ impl ClientTrafficCheck {
         if reading.sent_at < self.unreachable_at {
             return;
         }
+
         // Both lists are sorted, so one pass over each is enough.
         let mut led = self.led_partitions.iter().peekable();
         for (partition, end) in &reading.log_ends {
@@ -121,6 +122,7 @@ impl ClientTrafficCheck {
             if led.next_if_eq(&partition).is_none() {
                 continue;
             }
+
             let new = ReplicaGrowth {
                 end: *end,
                 sent_at: reading.sent_at,
@@ -131,6 +133,7 @@ impl ClientTrafficCheck {
                 .or_insert_with(|| new)
                 .compare(*end, reading.sent_at);
         }
+
         self.progress = summarize_growth(&self.replicas);
     }
 

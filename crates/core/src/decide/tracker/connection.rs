@@ -229,23 +229,27 @@ impl BrokerConnection {
             // Limit the gap, so that an outage does not make long gaps look usual.
             self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2))
                 / AVERAGE_COUNT;
+
             // If this node did not notice the silence, or is in poor health, it was probably paused
             // itself. After more than the longest timeout, a failover was right.
             let has_paused = self.reachability != Reachability::Reachable && local_health == 0;
             if has_paused && (self.longest_pause(at)..=policy.timeout_max()).contains(&gap) {
                 self.longest_pause = (gap, at);
             }
+
             if has_paused && gap >= LONG_PAUSE_MIN {
                 self.long_pauses
                     .retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
                 self.long_pauses.push(at);
             }
         }
+
         if let Some(sent_at) = sent_at {
             self.usual_response_time = (self.usual_response_time * (AVERAGE_COUNT - 1)
                 + at.since(sent_at))
                 / AVERAGE_COUNT;
         }
+
         self.is_catching_up |= self.reachability.is_unreachable();
         if self
             .answered_at
@@ -253,6 +257,7 @@ impl BrokerConnection {
         {
             self.steady_since = at;
         }
+
         self.answered_at = Some(at);
         self.answer_sent_at = self.answer_sent_at.max(sent_at);
         self.silent_since = at;
@@ -261,6 +266,7 @@ impl BrokerConnection {
         if !self.must_recover {
             return self.set_reachability(Reachability::Reachable, at);
         }
+
         // A broker that answers again may fail again at once. If one answer made it healthy, it
         // could be chosen as a new leader between two failures. So it stays `Recovering` until it
         // has answered for `detect.healthy_after` without a gap. This node stops reporting it as

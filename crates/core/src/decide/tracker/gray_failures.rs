@@ -80,6 +80,7 @@ impl GrayFailures {
         let Some(current) = &readings.topology else {
             return;
         };
+
         self.partitions_settled_at
             .retain(|_, at| now.since(*at) < samples::SAMPLED_FOR);
         let before = self.topology.replace(Arc::clone(&current.topology));
@@ -118,6 +119,7 @@ impl GrayFailures {
             let at = self.partitions_settled_at.entry(id).or_default();
             *at = settled_at.max(*at);
         }
+
         self.leaders_settled_at
             .extend(new_leaders.into_iter().map(|broker| (broker, settled_at)));
 
@@ -153,6 +155,7 @@ impl GrayFailures {
         if now < self.check_due_at {
             return TrackerUpdate::default();
         }
+
         self.check_due_at = now.plus(ROUND_INTERVAL);
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
@@ -190,6 +193,7 @@ impl GrayFailures {
             lag.since = lag.since.max(own.answers_since.unwrap_or_default());
             lag.forwards_since = lag.forwards_since.filter(|at| lag.is_suspicious(*at));
         }
+
         self.lagged_at
             .retain(|broker, _| signs.contains_key(broker));
         self.lagged_at.extend(
@@ -215,6 +219,7 @@ impl GrayFailures {
                 .get(broker)
                 .copied()
                 .unwrap_or_default();
+
             // Writes with acks=all also stop while a follower is disturbed.
             let disturbed_until = followers_of(*broker, readings)
                 .into_iter()
@@ -258,6 +263,7 @@ impl GrayFailures {
                     .max(other_lag.began_at.since(lag.began_at));
                 other != broker && other_lag.is_suspicious(now) && apart < STALLED_AFTER
             });
+
             let is_known = self
                 .current
                 .get(broker)
@@ -272,6 +278,7 @@ impl GrayFailures {
                 );
             }
         }
+
         judged
     }
 
@@ -308,6 +315,7 @@ impl GrayFailures {
         if now < self.sample_due_at {
             return Vec::new();
         }
+
         let answers = |broker: &BrokerId| {
             signs
                 .get(broker)
@@ -330,11 +338,13 @@ impl GrayFailures {
                 probes.push(ProbeRequest::Forwarding(*broker));
             }
         }
+
         sample.retain(|broker, _| answers(broker));
         if !sample.is_empty() {
             self.sample_due_at = now.plus(COPIED_WITHIN);
             probes.push(ProbeRequest::Sample(sample));
         }
+
         probes
     }
 

@@ -49,6 +49,7 @@ impl LocalHealth {
             }
             return;
         }
+
         self.many_unreachable_at = None;
         while self.score > 0 && now.since(self.changed_at) >= STEP_INTERVAL {
             self.score -= 1;
@@ -101,6 +102,7 @@ mod tests {
             },
         );
         assert_eq!(local_health.score(), 0);
+
         local_health.note(
             at(0),
             LocalHealthSample {

@@ -76,6 +76,7 @@ impl MetadataLagTracker {
         if reading.sent_at < self.sent_at {
             return;
         }
+
         self.sent_at = reading.sent_at;
         self.arrived_at = Some(at);
         let now = HighestOffsets::from_reading(at, reading);
@@ -86,6 +87,7 @@ impl MetadataLagTracker {
             self.highest_offset = highest;
             self.new_records = self.new_records.saturating_add(1);
         }
+
         self.history.push_back(now);
         let grace_start = reading.sent_at.minus(LAG_GRACE);
         while self
@@ -95,6 +97,7 @@ impl MetadataLagTracker {
         {
             self.history.pop_front();
         }
+
         let earlier = self
             .history
             .front()
@@ -107,6 +110,7 @@ impl MetadataLagTracker {
             .chain(reading.log_ends.keys())
             .copied()
             .collect();
+
         for broker in all_brokers {
             let tracked = self.brokers.entry(broker).or_default();
             let position = reading.log_ends.get(&broker).map(|offset| offset.0);
@@ -179,6 +183,7 @@ impl MetadataLagTracker {
             metadata_lag.state = MetadataLagState::Unknown;
             metadata_lag.stalled_for = Duration::ZERO;
         }
+
         metadata_lag
     }
 }
@@ -232,6 +237,7 @@ impl BrokerPosition {
             }
             (Some(_), Some(_), Some(_)) => MetadataLagState::CaughtUp,
         };
+
         if self.metadata_lag.state.is_lagging() {
             self.count_lagging(others_earlier.or(others_now).unwrap_or_default());
         } else if let (Some(position), Some(now)) = (position, others_now)
@@ -259,6 +265,7 @@ impl BrokerPosition {
         if offset <= self.judged_offset {
             return;
         }
+
         self.judged_offset = offset;
         let counts = match self.unreachable {
             None => true,

@@ -41,6 +41,7 @@ impl Story {
                 story.fact(now, answered(broker, now));
             }
         }
+
         for broker in (1..=3).map(BrokerId) {
             let end = LogEnd {
                 offset: Offset(1),
@@ -52,11 +53,13 @@ impl Story {
                 .keys()
                 .map(|id| (*id, end))
                 .collect();
+
             story.fact(
                 at(0),
                 Fact::Offsets(offsets_reading(broker.0, at(0), log_ends)),
             );
         }
+
         story.probes.clear();
         story
     }
@@ -194,6 +197,7 @@ fn two_refused_connections_make_a_broker_unreachable() {
     story.connection_event(50, ConnectionEvent::Refused);
     assert_eq!(story.reachability(), Reachability::Refused);
     let excluded = || [BrokerId(1)].into();
+
     assert_eq!(
         story.probes,
         [
@@ -206,6 +210,7 @@ fn two_refused_connections_make_a_broker_unreachable() {
             }
         ]
     );
+
     assert_eq!(story.sees(80).unchanged_for, Duration::from_millis(30));
 }
 
@@ -240,6 +245,7 @@ fn broker_is_healthy_after_answering_for_ten_seconds() {
         story.tick(ms);
         assert_eq!(story.reachability(), Reachability::Recovering, "at {ms}");
     }
+
     // This answer shows the other nodes that the broker works again, although it is still
     // recovering.
     assert_eq!(
@@ -296,6 +302,7 @@ fn broker_that_was_never_probed_stays_unknown() {
         story.reachability(),
         Reachability::Unknown(ProbeError::NotTried)
     );
+
     story.connection_event(60_100, ConnectionEvent::TimedOut);
     assert_eq!(
         story.reachability(),
@@ -322,13 +329,16 @@ fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
                 )
             }));
         }
+
         story.tracker.readings.note_topology(&reading);
         for ms in (250..9000).step_by(250) {
             story.fact(at(ms), answered(3, at(ms)));
             let _ = story.tracker.tick(at(ms));
         }
+
         story.tracker.local_health()
     };
+
     let active = local_health(Some(BrokerState::Active));
     assert!(
         active >= 4,
@@ -349,6 +359,7 @@ fn growing_logs_show_client_traffic() {
         ClientTraffic::Unknown,
         "growth before the failure does not count"
     );
+
     story.offsets(100, 2, 100, 7);
     assert_eq!(
         story.sees(100).client_traffic,
@@ -377,9 +388,11 @@ fn log_ends_are_requested_unless_the_broker_lags() {
         story.tick(ms);
         assert_eq!(offsets(&story.probes), expected, "{ms}");
     }
+
     for ms in (600..60_000).step_by(100) {
         story.tick(ms);
     }
+
     assert_eq!(
         offsets(&story.probes),
         10,
@@ -389,6 +402,7 @@ fn log_ends_are_requested_unless_the_broker_lags() {
     for (ms, offset) in [(0, 10), (500, 11), (1000, 12)] {
         lagging.metadata_lag(ms, [Some(10), Some(offset), Some(offset)]);
     }
+
     refused_twice_after(&mut lagging, 1000);
     lagging.tick(1400);
     assert_eq!(offsets(&lagging.probes), 0);
@@ -464,6 +478,7 @@ fn slow_answers_are_reported_in_steps_of_half_a_second() {
             .slow_answers
             .map(|delay| delay.as_millis())
     };
+
     assert_eq!(delay_after(50, 300), None);
     assert_eq!(delay_after(1, 1400), None, "one slow answer is not enough");
     assert_eq!(delay_after(50, 1400), Some(1000));
@@ -482,6 +497,7 @@ fn broker_that_accepts_no_new_connections_still_counts_as_reachable() {
         story.sees(20).new_connection_error,
         Some(ProbeError::ConnectionLimit)
     );
+
     assert_eq!(story.reachability(), Reachability::Reachable);
     story.fact(at(30), new_connection(None));
     assert_eq!(story.sees(40).new_connection_error, None);
@@ -555,6 +571,7 @@ fn crash_causes_one_metadata_request_to_brokers() {
             .filter(|probe| matches!(probe, ProbeRequest::Topology { .. }))
             .count()
     };
+
     story.connection_event(10, ConnectionEvent::Closed);
     assert_eq!(requests(&story), 0, "the broker may still be reachable");
     refused_twice(&mut story);
@@ -584,6 +601,7 @@ fn killed_broker_lags_after_the_grace_period() {
         0,
         "there is no new record yet"
     );
+
     story.metadata_lag(1500, [Some(12), Some(13), Some(13)]);
     assert_eq!(
         story.sees(1510).metadata_lag.state,
@@ -594,6 +612,7 @@ fn killed_broker_lags_after_the_grace_period() {
     assert_eq!(story.sees(1550).metadata_lag.records_since_unreachable, 0);
     story.metadata_lag(1545, [Some(12), Some(13), Some(13)]);
     let quorum = story.sees(1600).metadata_lag;
+
     assert_eq!(
         (
             quorum.state,
@@ -651,6 +670,7 @@ fn lag_is_unknown_for_two_records_after_a_controller_change() {
         story.sees(1260).metadata_lag.state,
         MetadataLagState::Unknown
     );
+
     story.quorum_reading(8, 1500, [None, Some(13), Some(13)]);
     assert_eq!(
         story.sees(1510).metadata_lag.state,

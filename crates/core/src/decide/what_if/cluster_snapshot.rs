@@ -91,6 +91,7 @@ impl ClusterSnapshot {
         for (number, topic) in (1_u64..).zip(topology.topics.values_mut()) {
             topic.name = format!("topic{number}");
         }
+
         let racks: BTreeSet<Rack> = topology
             .brokers
             .values()
@@ -104,6 +105,7 @@ impl ClusterSnapshot {
                 .and_then(|rack| numbers.get(rack))
                 .map(|number| Rack(format!("r{number}")));
         }
+
         for observation in self
             .snapshot
             .reports
@@ -112,6 +114,7 @@ impl ClusterSnapshot {
         {
             observation.listener = Listener("listener".into());
         }
+
         self.policy.change.owners.clear();
         self.policy.llm.rules.clear();
         self
@@ -139,10 +142,12 @@ impl ClusterSnapshot {
         if header.version != RECORD_VERSION {
             return Err(SnapshotFileError::OtherVersion(header.version));
         }
+
         let body = lines.next().unwrap_or_default().trim_ascii_end();
         if sha256(body) != header.sha256 {
             return Err(SnapshotFileError::Damaged);
         }
+
         serde_json::from_slice(body)
             .map_err(|error| SnapshotFileError::Unreadable(error.to_string()))
     }

@@ -65,6 +65,7 @@ impl Failovers {
                 .into_iter()
                 .map(|((id, broker), end)| (id, broker, end)),
         );
+
         let mut waiting: Vec<BrokerId> = failure
             .brokers
             .iter()
@@ -82,6 +83,7 @@ impl Failovers {
                     ActionSummary::DoesNotAct(Inaction::Held(_))
                 )
             });
+
             let has_acted = others
                 .iter()
                 .any(|decision| decision.conclusion.reaction.has_plan_to_run());
@@ -90,6 +92,7 @@ impl Failovers {
                 failovers.decisions.extend(held);
                 return failovers;
             }
+
             waiting = held.iter().map(|decision| decision.broker).collect();
         }
     }
@@ -127,6 +130,7 @@ impl Failovers {
             );
             let conclusion = first.conclusion.clone();
             self.decisions.push(first);
+
             for &broker in brokers.iter().skip(1) {
                 self.decisions.push(ForecastDecision {
                     broker,
@@ -135,6 +139,7 @@ impl Failovers {
                     plan: None,
                 });
             }
+
             waiting.retain(|broker| !brokers.contains(broker));
         }
     }
@@ -178,6 +183,7 @@ impl Failovers {
             }
             None => ActionSummary::DoesNotNotice,
         };
+
         let conclusion = conclusion(
             finding.as_ref(),
             remedy.as_ref().and_then(Remedy::plan),
@@ -189,9 +195,11 @@ impl Failovers {
             left_in_isr: Vec::new(),
             plan: None,
         };
+
         let Some(Remedy::Plan(guarded)) = remedy else {
             return decision;
         };
+
         let plan = guarded.plan;
         let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
         self.note_scores(&plan);
@@ -205,6 +213,7 @@ impl Failovers {
             self.carry_out(&plan, dry_run, snapshot);
             decision.left_in_isr = plan.left_in_isr.clone();
         }
+
         decision.plan = is_listed.then_some(plan);
         decision
     }
@@ -230,6 +239,7 @@ impl Failovers {
         let topics = hosted
             .chunk_by(|one, next| one.topic == next.topic)
             .filter_map(topic);
+
         Topology {
             cluster: whole.cluster.clone(),
             brokers: whole.brokers.clone(),
@@ -253,6 +263,7 @@ impl Failovers {
                 .iter()
                 .map(|(broker, score)| (*broker, score.weighted_permille))
                 .collect();
+
             self.scores
                 .extend(choice.partitions.iter().map(|id| (id, scores.clone())));
         }
@@ -272,6 +283,7 @@ impl Failovers {
                 let Some(before) = dry_run.topology.partitions.get(&id) else {
                     continue;
                 };
+
                 let partition = self.changed.entry(id).or_insert_with(|| before.clone());
                 dry_run.move_load(
                     &id,
@@ -306,6 +318,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     // A running plan ends within seconds. An isolation comes later than the failover.
     constraints.in_flight = None;
     constraints.isolation = None;
+
     // An earlier outage would give the new one its name.
     for (_, record) in constraints
         .brokers
@@ -314,6 +327,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     {
         record.outage = None;
     }
+
     let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
         let other = partition
             .leader
@@ -332,6 +346,7 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
             }
         }
     }
+
     snapshot
 }
 
@@ -357,6 +372,7 @@ fn awaited_log_ends(
         let Some(partition) = dry_run.topology.partitions.get(id) else {
             continue;
         };
+
         let in_sync = || partition.isr.iter().copied();
         let is_awaited = |broker: &BrokerId| {
             log_ends.get(id, *broker).is_none() && !missing.contains(&MissingData::LogEnds(*broker))
@@ -374,6 +390,7 @@ fn awaited_log_ends(
             );
         }
     }
+
     awaited
 }
 
@@ -396,6 +413,7 @@ fn observe(
             acks_one_records: 0,
         })
     };
+
     (observation.reachability, observation.gray_failure) = match fault {
         BrokerFailure::Crash => (Reachability::Refused, None),
         BrokerFailure::Hang | BrokerFailure::ClientsCutOff => (Reachability::TimedOut, None),
@@ -408,6 +426,7 @@ fn observe(
             gray(FindingKind::FollowersCutOff, has_other_traffic),
         ),
     };
+
     let lags = fault.stops_copying();
     observation.metadata_lag = MetadataLag {
         state: if lags {
@@ -420,6 +439,7 @@ fn observe(
         caught_up_records: if lags { 0 } else { METADATA_RECORDS },
         stalled_for: if lags { LASTED } else { Duration::ZERO },
     };
+
     if observation.reachability.is_unreachable() {
         // The last answer is older than the failure, so it does not contradict.
         let last_answer = Some(LASTED.saturating_mul(2));

@@ -139,6 +139,7 @@ fn brokers_that_share_a_partition_are_replaced_together() {
         .decisions
         .iter()
         .map(|decision| (decision.broker.0, &decision.conclusion.reaction));
+
     assert_eq!(
         decided.collect::<Vec<_>>(),
         [(1, &ActionSummary::Acts), (4, &ActionSummary::Acts)]
@@ -198,6 +199,7 @@ fn each_fault_gets_its_finding() {
         assert_eq!(BrokerFailure::from_finding(finding), Some(fault));
         text += &verdict(&cluster, "b1", fault);
     }
+
     expect![[r#"
         If b1 fails now, no topic stops.
         Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
@@ -236,6 +238,7 @@ fn plan_that_does_not_run_by_itself_saves_nothing() {
         // No other leader has traffic.
         (cluster(SIX), "b2", BrokerFailure::FollowersCutOff),
     ];
+
     assert!(
         cases
             .iter()
@@ -280,6 +283,7 @@ fn times_are_those_of_the_slowest_partition_and_client() {
         cluster.snapshot.constraints.isolation = Some(limits);
         cluster
     };
+
     let isolates = |text: &str, failed| {
         view(&isolating(text), failed, BrokerFailure::Hang)
             .isolates_after
@@ -290,6 +294,7 @@ fn times_are_those_of_the_slowest_partition_and_client() {
             && !isolates(SIX, "rack:a")
             && !isolates(&format!("{SIX}paused"), "b1")
     );
+
     let mut active = cluster(SIX);
     active.controllers = [1, 2, 3].map(ControllerId).into();
     active.snapshot.controller = Some(ControllerId(1));
@@ -305,6 +310,7 @@ fn times_are_those_of_the_slowest_partition_and_client() {
         ),
         (active, BrokerFailure::Crash),
     ];
+
     expect![[r#"
         If b1 hangs or loses power now, no topic stops.
         Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
@@ -341,6 +347,7 @@ fn state_of_the_cluster_counts() {
     let thin = cluster(&format!(
         "{PLAIN}p6 led b2 of 2 isr 2\np7 led b1 of 1,2,3 isr 1,2"
     ));
+
     let cases = [
         (&after_crash, "b1"),
         (&after_crash, "b2"),
@@ -419,6 +426,7 @@ fn file_gives_the_same_cluster_or_says_why_not() {
         read(&text.replace("\"min_isr\":2", "\"min_isr\":1")),
         Err(SnapshotFileError::Damaged)
     );
+
     assert_eq!(
         read(&text.replacen("\"version\":", "\"version\":9", 1)),
         Err(SnapshotFileError::OtherVersion(98))
@@ -445,6 +453,7 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
     {
         seen.listener.0 = "secret".into();
     }
+
     named.policy.change.owners.insert(
         "secret*".to_owned(),
         tanist_model::change::TopicOwner::Strimzi,
@@ -454,6 +463,7 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
         .llm
         .rules
         .push("Keep secret for a week.".parse().unwrap());
+
     let anonymous = named.clone().anonymous();
     assert!(!anonymous.to_text().unwrap().contains("secret"));
     let leaders = |cluster, rack| view(cluster, rack, BrokerFailure::Crash).leaders;

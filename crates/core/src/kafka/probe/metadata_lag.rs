@@ -60,6 +60,7 @@ impl<N: Network> Client<N> {
                 self.known.count_request(broker, self.network.now());
                 replies.push(self.probe(broker, Purpose::MetadataLag, Request::Quorum));
             }
+
             let is_last = remaining.len() == 0;
             let reply = if is_last {
                 Some(replies.next().await)

@@ -44,6 +44,7 @@ impl<N: Network> Client<N> {
         let Some(ping_wanted) = self.known.ping_wanted(broker) else {
             return;
         };
+
         let pinger = Pinger {
             client: &*self,
             broker,
@@ -81,8 +82,10 @@ impl<N: Network> Client<N> {
                         .report(Fact::NewConnection { broker, error })
                         .await;
                 }
+
                 last_error = error;
             }
+
             self.network
                 .sleep(self.intervals.next_new_connection(last_error))
                 .await;
@@ -117,6 +120,7 @@ impl<N: Network> Pinger<'_, N> {
             } else {
                 0
             };
+
             refused = refused.saturating_add(u32::from(error == Cause::ConnectionRefused));
             // A broker at its connection limit accepts a connection and closes it. A process that
             // is being killed does the same once or twice. Reporting that at once would make a
@@ -124,6 +128,7 @@ impl<N: Network> Pinger<'_, N> {
             if capped == 0 || capped >= CONNECTION_LIMIT_CLOSES_MIN {
                 self.report_failed(error, began).await;
             }
+
             let retry_soon = refused < 2 && attempts < QUICK_CONNECTS_MAX;
             let interval = if retry_soon {
                 intervals.reconnect
@@ -159,6 +164,7 @@ impl<N: Network> Pinger<'_, N> {
             Purpose::Pings,
             intervals.connect_timeout,
         );
+
         opened.await.map_err(|error| error.cause)
     }
 
@@ -206,6 +212,7 @@ impl<N: Network> Pinger<'_, N> {
             intervals.ping_timeout
         ));
         let mut delay = intervals.late_after;
+
         loop {
             let second_connection = pin!(self.open_after(delay));
             match select(ping.as_mut(), second_connection).await {

@@ -32,6 +32,7 @@ impl<N: Network> Client<N> {
                     )
                     .await;
             }
+
             let began = self.network.now();
             let partitions_where = |matches: &(dyn Fn(&Partition) -> bool + Sync)| {
                 let topology = self.known.topology().unwrap_or_default();
@@ -42,6 +43,7 @@ impl<N: Network> Client<N> {
                     .map(|(id, _)| *id)
                     .collect()
             };
+
             let hosted = partitions_where(&|partition| partition.replicas.contains(&broker));
             let led = partitions_where(&|partition| partition.leader == Some(broker));
             self.read_offsets(broker, hosted, led).await;
@@ -84,6 +86,7 @@ impl<N: Network> Client<N> {
         };
         let led = partitions.iter().filter(leads).copied().collect();
         let hosted = partitions.into_iter().collect();
+
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
         match self
@@ -127,6 +130,7 @@ impl<N: Network> Client<N> {
             } else {
                 Some(ProbeError::NotTried)
             };
+
             // Without an answer, a change of these settings only warns that it cannot be undone
             // exactly.
             if error.is_none()
@@ -141,6 +145,7 @@ impl<N: Network> Client<N> {
                     })
                     .await;
             }
+
             self.network
                 .sleep(self.intervals.next_log_dirs(error))
                 .await;

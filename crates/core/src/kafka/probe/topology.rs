@@ -29,6 +29,7 @@ impl<N: Network> Client<N> {
             } else {
                 Ok(())
             };
+
             let brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
             match found {
                 Err(error) if brokers.is_empty() => {
@@ -36,6 +37,7 @@ impl<N: Network> Client<N> {
                 }
                 _ => Arc::clone(&self).probe_topology(brokers).await,
             }
+
             let partitions = self
                 .known
                 .topology()
@@ -61,6 +63,7 @@ impl<N: Network> Client<N> {
                     .await,
             )
         };
+
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
@@ -85,15 +88,18 @@ impl<N: Network> Client<N> {
                 None => break,
             }
         }
+
         let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged))
         else {
             return self.report_error(None, ProbeKind::Metadata, error).await;
         };
+
         self.learn_topology(&topology);
         self.watch_new_brokers();
         if let Some(source) = sources.first() {
             self.probe_new_topics(*source, &topology);
         }
+
         self.network
             .report(Fact::Topology(TopologyReading {
                 topology,
@@ -114,6 +120,7 @@ impl<N: Network> Client<N> {
         if new.is_empty() {
             return;
         }
+
         self.known.count_request(broker, self.network.now());
         let topology = Arc::clone(topology);
         self.spawn(async move |client| {
@@ -133,6 +140,7 @@ impl<N: Network> Client<N> {
             self.known
                 .add_reassigning(partitions_with_new_replicas(&before, &topology));
         }
+
         let min_isr = self.known.min_isr();
         let reassigning = self.known.reassigning_in(&topology, self.network.now());
         let is_complete = topology
@@ -143,6 +151,7 @@ impl<N: Network> Client<N> {
                 .partitions
                 .iter()
                 .all(|(id, partition)| partition.reassigning == reassigning.contains(id));
+
         if !is_complete {
             let topology = Arc::make_mut(&mut topology);
             for (id, topic) in &mut topology.topics {
@@ -152,6 +161,7 @@ impl<N: Network> Client<N> {
                 partition.reassigning = reassigning.contains(id);
             }
         }
+
         topology
     }
 
@@ -177,6 +187,7 @@ impl<N: Network> Client<N> {
                 if !(is_due || may_differ) || self.read_reassignments(broker).await {
                     listed_for = Arc::clone(&topology);
                 }
+
                 let min_isr = self.known.min_isr();
                 let wanted: BTreeSet<_> = topology
                     .topics
@@ -191,6 +202,7 @@ impl<N: Network> Client<N> {
                     all_read_at = Some(began);
                 }
             }
+
             self.wait_for_next(began, self.intervals.metadata).await;
         }
     }
@@ -245,6 +257,7 @@ impl<N: Network> Client<N> {
         let Ok(Reply::TopicSettings(settings)) = reply else {
             return Some(error_of(reply));
         };
+
         let mut min_isr = (*self.known.min_isr()).clone();
         min_isr.retain(|id, _| topology.topics.contains_key(id));
         min_isr.extend(settings.min_isr);
@@ -255,6 +268,7 @@ impl<N: Network> Client<N> {
                 own: Arc::new(settings.own),
             })
             .await;
+
         None
     }
 }
@@ -282,6 +296,7 @@ fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<Partit
                 .is_some_and(|old| !old.replicas.contains(broker))
         })
     };
+
     now.partitions
         .iter()
         .filter(has_new_replica)

@@ -111,6 +111,7 @@ impl<'a> KafkaHealth<'a> {
         let Some((id, partition)) = found else {
             return CoordinatorState::Works;
         };
+
         let topic = topology.topics.get(&id.topic);
         if !FreshFailures::default()
             .outlook(topology, (id, partition, topic))
@@ -224,6 +225,7 @@ impl Group {
         let was_slow = |broker: BrokerId| kafka.pings.slow_at.contains_key(&broker);
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
         let still_commits = worst.is_being_read(self.tolerance, now);
+
         let cause = match (coordinator, slowest) {
             (CoordinatorState::Unavailable(broker), _) if self.misses >= MISSES_MIN => {
                 LagCause::NoCoordinator(broker)
@@ -256,6 +258,7 @@ impl Group {
             }
             _ => KAFKA_UNCLEAR,
         };
+
         Some(Diagnosis {
             kafka_answers_in: slowest.map(|(time, _)| time),
             ..self.diagnosis(cause, id, worst.owner, kafka)?
@@ -275,9 +278,11 @@ impl Group {
                 progress.lag,
             )
         })?;
+
         if !oldest.progress.is_behind || oldest.misses > 0 || self.is_stuck(oldest, now) {
             return Some((id, oldest));
         }
+
         // A busy partition delays the others of its member too.
         let is_late_too =
             |other: &Position| oldest.progress.lag.time / 2 <= other.progress.lag.time;
@@ -373,6 +378,7 @@ impl Group {
             .values()
             .filter_map(|position| position.reset_at)
             .max();
+
         let reads_something = self
             .subscribed()
             .any(|(_, position)| now.since(position.unchanged_since()) <= tolerance / 2);
@@ -428,6 +434,7 @@ impl Group {
             .ok()
             .and_then(|count| sum.checked_div(count));
         let before = worst.kept_up_with_per_min;
+
         // If the consumer is slower than it was, more traffic is not the reason.
         if before.is_none_or(|before| before - before / 5 <= rates.read_per_min) {
             if mean.is_some_and(|mean| mean.saturating_mul(HOT_FACTOR) <= rates.written_per_min) {
@@ -439,6 +446,7 @@ impl Group {
                 return LagCause::MoreTraffic { before_per_min };
             }
         }
+
         let of_other_members = self
             .subscribed()
             .filter(|(_, other)| other.owner.is_some() && other.owner != worst.owner);

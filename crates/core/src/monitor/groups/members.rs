@@ -70,6 +70,7 @@ impl Membership {
         {
             self.note_readers(found, topics, now);
         }
+
         let members = found.map(|all| {
             all.into_iter()
                 .map(|(member, _)| member)
@@ -81,6 +82,7 @@ impl Membership {
                 .map(|member| member.id.clone())
                 .collect::<BTreeSet<_>>()
         };
+
         let (old, new) = self
             .members
             .as_deref()
@@ -90,6 +92,7 @@ impl Membership {
         if old != new || state == GroupState::Rebalancing {
             self.rebalances.push(now);
         }
+
         self.rebalances
             .retain(|at| now.since(*at) < REBALANCES_KEPT_FOR);
         if (state == GroupState::Empty) != (self.state == GroupState::Empty) {
@@ -99,6 +102,7 @@ impl Membership {
             self.ends
                 .drain(..self.ends.len().saturating_sub(CRASH_LOOP_ENDS));
         }
+
         self.state = state;
         self.members = members;
     }
@@ -122,6 +126,7 @@ impl Membership {
                 earlier.chain(own.iter().map(|id| id.topic)).collect(),
             );
         }
+
         let stays = |id: &String| self.topics_of_members.contains_key(id);
         let readers = |topic: &TopicId| {
             let former = || before.iter().filter(|(_, own)| own.contains(topic));
@@ -140,6 +145,7 @@ impl Membership {
                 Some(unchanged) => *unchanged,
             }
         };
+
         self.readers = topics
             .iter()
             .map(|topic| (*topic, readers(topic)))

@@ -163,6 +163,7 @@ impl Position {
                     .rates
                     .is_some_and(|rates| gap > rates.read_per_min)
         };
+
         let jumps = self.range.map(|before| {
             let range = LogRange {
                 start: start.filter(has_lost_race).unwrap_or(before.start),
@@ -189,6 +190,7 @@ impl Position {
                 ),
             ]
         });
+
         jumps
             .into_iter()
             .flatten()
@@ -216,12 +218,14 @@ impl Position {
         if has_moved {
             self.note_move(committed, tolerance, now);
         }
+
         self.commit = commit;
         let Some((range, log)) = log else {
             self.misses = self.misses.saturating_add(1);
             self.progress.is_lower_bound = true;
             return;
         };
+
         let was_blocked = self.progress.is_behind && self.waits_for_transaction();
         self.evidence.note(committed, has_moved, self.range, range);
         self.range = Some(range);
@@ -229,6 +233,7 @@ impl Position {
         if was_blocked && !self.waits_for_transaction() {
             self.excuse_delay(now);
         }
+
         self.unread = self.evidence.unread(committed, range, transactions);
         let has_read_all = self.unread == Unread::Nothing;
         if has_read_all {
@@ -242,6 +247,7 @@ impl Position {
             if !has_moved && self.written_at.is_some() && known.is_none() && range.start < oldest {
                 self.waiting_since = now;
             }
+
             self.written_at = known.or_else(|| Some((oldest, log.time_of(oldest)?)));
             let time = self
                 .written_at
@@ -252,6 +258,7 @@ impl Position {
             };
             self.progress.is_lower_bound = self.written_at.is_none();
         }
+
         // Between two commits, the group would seem slower than it is.
         if has_moved
             || has_read_all
@@ -271,6 +278,7 @@ impl Position {
         if was_reset {
             self.reset_at = Some(now);
         }
+
         // The rates during a standstill say nothing about the group's speed after it.
         if was_reset
             || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since())
@@ -278,11 +286,13 @@ impl Position {
             self.samples = None;
             self.progress.rates = None;
         }
+
         // Tanist has seen only a part of the first wait.
         if self.moved_at.is_some() {
             let [last, _] = self.waits;
             self.waits = [Some(now.since(self.waiting_since)), last];
         }
+
         self.moved_at = Some(now);
         self.waiting_since = now;
         self.written_at = None;
@@ -294,6 +304,7 @@ impl Position {
             *first = *next;
             *next = sample;
         }
+
         let window = sample.at.since(first.at);
         if window >= RATE_WINDOW {
             let per_min = |from: Offset, to: Offset| {
@@ -319,6 +330,7 @@ impl Position {
         if cannot_commit || self.misses >= MISSES_MIN {
             self.excuse_delay(now);
         }
+
         let is_late = tolerance.time() <= self.progress.lag.time;
         // A consumer that runs is only accused if it certainly has records to read.
         let may_have_read_all = self.unread == Unread::Offsets
@@ -337,6 +349,7 @@ impl Position {
             _ if self.misses == 0 => Some(MissingEvidence::TooEarly),
             _ => Some(MissingEvidence::KafkaUnclear),
         };
+
         let progress = &mut self.progress;
         progress.is_lower_bound |= self.doubt.is_some();
         let is_behind = self.is_subscribed && is_late && self.doubt.is_none();
@@ -351,6 +364,7 @@ impl Position {
                 && now.minus(progress.lag.time).plus(tolerance.time()) <= self.first_seen_at;
             progress.behind_since_wall_ms = (!is_older).then_some(wall_ms(now));
         }
+
         progress.is_behind = is_behind;
     }
 }

@@ -65,12 +65,14 @@ impl GroupReport {
             } else {
                 containing
             };
+
             let similar = similar.into_iter().map(str::to_owned).collect();
             return OperatorResponse::NotFound(NotFound::Group {
                 name: name.clone(),
                 similar,
             });
         }
+
         let query = query.clone();
         let silent_brokers = all.silent_brokers.clone();
         let mut view = with_groups(
@@ -82,6 +84,7 @@ impl GroupReport {
             },
             groups,
         );
+
         view.groups.truncate(ROWS_MAX);
         OperatorResponse::Groups(Box::new(view))
     }
@@ -101,6 +104,7 @@ impl GroupReport {
             .iter()
             .filter(|group| group.progress.is_behind && !is_ignored(&group.name))
             .collect();
+
         // Each change of the text is a record in the audit log, so the order must not depend on the
         // lag.
         watched.sort_by(|one, other| one.name.cmp(&other.name));
@@ -114,6 +118,7 @@ impl GroupReport {
                 .as_ref()
                 .is_some_and(|risk| risk.lost_records == 0 || !is_abandoned(group))
         });
+
         let alerts = [
             (
                 GROUPS_STOPPED,
@@ -124,6 +129,7 @@ impl GroupReport {
                 groups_lose_records(&losing.collect::<Vec<_>>()),
             ),
         ];
+
         alerts
             .into_iter()
             .filter_map(|(key, text)| Some((key, text?)))
@@ -146,6 +152,7 @@ pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> Group
             .cmp(&key(other))
             .then_with(|| one.name.cmp(&other.name))
     });
+
     let count = |standing| {
         groups
             .iter()
@@ -173,6 +180,7 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
     if !query.topics.is_empty() && !group.topics.iter().any(is_wanted) {
         return None;
     }
+
     let partitions = group
         .partitions
         .iter()
@@ -251,6 +259,7 @@ impl Group {
             .collect();
         let mut partitions = Vec::new();
         let mut topics = BTreeSet::new();
+
         let committed = self.positions.iter().map(|(id, position)| {
             let Position {
                 commit,
@@ -269,6 +278,7 @@ impl Group {
                 progress,
             )
         });
+
         let uncommitted = self.uncommitted.iter().map(|(id, partition)| {
             let progress = if partition.is_known() {
                 Progress::default()
@@ -284,6 +294,7 @@ impl Group {
             if is_subscribed && !topics.contains(&partition.topic) {
                 topics.insert(partition.topic.clone());
             }
+
             let member = owner.and_then(|owner| members.get_mut(owner)).map(|owner| {
                 owner.partition_count += 1;
                 owner.progress = Progress::sum([owner.progress, progress]);
@@ -299,6 +310,7 @@ impl Group {
                 progress,
             });
         }
+
         // Rows that keep up stay in their places from one reading to the next.
         let worst_first = |progress: Progress| {
             (
@@ -311,6 +323,7 @@ impl Group {
         let left = partitions
             .iter()
             .filter(|row| !row.is_subscribed && row.progress.lag.records > 0);
+
         GroupView {
             name: name.to_owned(),
             state: self.membership.state,
@@ -341,6 +354,7 @@ impl Group {
                 at_wall_ms: wall_ms(*at),
             })
         });
+
         let mut jumps: Vec<CommitJump> = jumps.collect();
         jumps.sort_by_key(|jump| Reverse(jump.at_wall_ms));
         jumps
@@ -355,6 +369,7 @@ impl Group {
                 *sum = sum.saturating_add(records);
             }
         }
+
         lost.retain(|topic, _| loses_records(*topic, kafka));
         let (topic, lost_records) = lost.into_iter().max_by_key(|(_, records)| *records)?;
         Some(RetentionRisk {
@@ -395,10 +410,12 @@ fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) 
         .topic_settings
         .get(&id.topic)
         .map(Retention::of);
+
     let lost = range.deleted_after(position.commit.offset);
     let is_too_old = retention
         .and_then(|known| known.time)
         .is_some_and(|time| time - time / 4 <= lag.time);
+
     // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes
     // records.
     let deletes_by_size =

@@ -90,6 +90,7 @@ impl World {
                     ends[p]
                 }
             };
+
             self.positions =
                 std::array::from_fn(|p| (self.positions[p] + self.reads[p]).min(readable(p)));
             self.ends.push(ends);
@@ -120,6 +121,7 @@ impl World {
                 .or_default()
                 .add(Duration::from_millis(ms));
         }
+
         let member = |(number, own): &(u64, Vec<i32>)| {
             let name = format!("app-{number}");
             let member = Member {
@@ -129,6 +131,7 @@ impl World {
             };
             (member, own.iter().map(|p| self.partition(*p)).collect())
         };
+
         let members = if self.state == GroupState::Empty {
             &[][..]
         } else {
@@ -141,6 +144,7 @@ impl World {
             offset: Offset(offset),
             has_epoch: self.commits_have_epochs,
         };
+
         let group = DescribedGroup {
             coordinator: BrokerId(1),
             state: self.state,
@@ -150,6 +154,7 @@ impl World {
                 .map(|(p, offset)| (self.partition(p), commit(offset)))
                 .collect(),
         };
+
         let mut reading = GroupsReading {
             wall_ms: START_WALL_MS + 1000 * self.second,
             ..GroupsReading::default()
@@ -158,6 +163,7 @@ impl World {
         if !self.is_deleted && self.dead != Some(BrokerId(1)) {
             reading.groups.insert("billing".to_owned(), group);
         }
+
         for (p, end) in (0..)
             .zip(*self.ends.last().unwrap())
             .filter(|(p, _)| self.dead != Some(BrokerId(1 + p / 2)))
@@ -176,6 +182,7 @@ impl World {
                 },
             );
         }
+
         let mut questions = self.monitor.note_logs(&reading, &self.context);
         while !questions.is_empty() {
             self.questions += questions.len();
@@ -185,6 +192,7 @@ impl World {
                 .collect();
             questions = self.monitor.note_past(&answers);
         }
+
         self.monitor
             .report(reading, &self.context, ReadingCost::default())
     }
@@ -265,6 +273,7 @@ impl World {
                 min_isr: Some(2),
             },
         );
+
         topology.partitions.insert(
             PartitionId {
                 topic: topic(9),
@@ -342,6 +351,7 @@ fn planted_causes_are_named_and_no_others() {
             (world.dead, world.commit_every_s) = (Some(BrokerId(2)), 50)
         }),
     ];
+
     let mut told = String::new();
     for (name, plant) in cases {
         let mut world = World::new();
@@ -352,6 +362,7 @@ fn planted_causes_are_named_and_no_others() {
         assert!(named.len() <= 1, "{name}: {named:?}");
         writeln!(told, "{name}: {}", sentences(reports.last().unwrap())).unwrap();
     }
+
     expect![[r#"
         consumers stop: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
         member hangs: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
@@ -393,6 +404,7 @@ fn healthy_groups_are_never_accused() {
             }
         }),
     ];
+
     for (name, prepare) in cases {
         let mut world = World::new();
         prepare(&mut world);
@@ -408,6 +420,7 @@ fn healthy_groups_are_never_accused() {
                 .all(|report| report.alerts(&BTreeSet::new()).is_empty()),
             "{name}"
         );
+
         let has_members = world.state != GroupState::Empty;
         let expected = if has_members {
             "billing keeps up."
@@ -431,6 +444,7 @@ fn group_is_not_accused_after_a_fault_of_others() {
             (world.open_transaction, world.reads[0]) = (Some(world.positions[0]), 0)
         }),
     ];
+
     for (name, plant) in cases {
         let mut world = World::new();
         world.watch(5);
@@ -439,6 +453,7 @@ fn group_is_not_accused_after_a_fault_of_others() {
         world.dead = None;
         world.ping_ms = [3; 2];
         world.open_transaction = None;
+
         // The consumers need a moment to notice it.
         world.pass(10);
         let mut reports = vec![world.read()];
@@ -453,11 +468,13 @@ fn lag_from_before_the_start_is_known_at_the_first_reading() {
     let mut world = World::new();
     world.pass(3600);
     world.stop_consumers();
+
     // The traffic is uneven, so the number of records does not tell the time.
     for (writes, seconds) in [(1, 2 * 3600), (0, 3600), (5000, 600)] {
         world.writes = [writes; 4];
         world.pass(seconds);
     }
+
     let report = world.read();
     let error = billing(&report)
         .progress
@@ -490,6 +507,7 @@ fn stopped_group_raises_alerts_whose_texts_do_not_change() {
         .iter()
         .map(|report| (report.all.read_wall_ms, report.alerts(&[].into())))
         .collect();
+
     changes.dedup_by(|(_, later), (_, earlier)| later == earlier);
     let mut told = String::new();
     for (wall_ms, alerts) in changes {
@@ -504,6 +522,7 @@ fn stopped_group_raises_alerts_whose_texts_do_not_change() {
             .unwrap();
         }
     }
+
     expect![[r#"
         minute 15: the consumer group billing has stopped. billing: the group has had no members since 14:05:10 UTC. Details: tanist groups billing
         minute 20: Kafka will soon delete records that the consumer group billing has not read. Raise the retention of t1 until billing has caught up. Details: tanist groups billing
@@ -543,6 +562,7 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
             Style::plain(110),
         )
     };
+
     let before = show(&report, None) + "\n" + &show(&report, Some("billing"));
     world.is_deleted = true;
     let after = world.watch(1).pop().unwrap();
@@ -595,6 +615,7 @@ fn outcomes(cases: &[Case], minutes: u64) -> String {
         )
         .unwrap();
     }
+
     told
 }
 
@@ -635,6 +656,7 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
             world.commits[2] = 900;
         }),
     ];
+
     expect![[r#"
         no commit at all: NotKnown, unknown, unknown, []
           Tanist cannot tell how far billing is behind. Member app-1 at 10.0.0.1 has never committed for t1-0, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
@@ -685,6 +707,7 @@ fn few_records_count_unless_they_may_be_transactions() {
             }
         }),
     ];
+
     expect![[r#"
         consumers end: InTrouble, 12 min, 8, ["groups-stopped"]
           billing is 12 min behind since 14:04:02 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:02:12 UTC. Start its consumers.
@@ -731,6 +754,7 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
     fn reader_ends(world: &mut World) {
         change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 1);
     }
+
     let cases: [Case; 8] = [
         ("its only reader ends", reader_ends),
         ("that reader has never committed", |world| {
@@ -762,6 +786,7 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
             world.monitor = GroupMonitor::default();
         }),
     ];
+
     expect![[r#"
         its only reader ends: InTrouble, 12 min, 144000, ["groups-stopped"]
           billing is 12 min behind since 14:03:00 UTC. Kafka answers in 3.0 ms; no member has read t2 since 14:02:10 UTC. Start the consumer of this topic, which has 144000 records to read. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
@@ -837,6 +862,7 @@ fn jumps_are_told_after_the_lag_is_gone() {
         world.reads = [150; 4];
         world.commits_have_epochs = true;
     }
+
     let cases: [Case; 5] = [
         ("deleted under a slow consumer", |world| {
             world.reads = [10; 4];
@@ -864,6 +890,7 @@ fn jumps_are_told_after_the_lag_is_gone() {
             world.reads = [150; 4];
         }),
     ];
+
     expect![[r#"
         deleted under a slow consumer: KeepsUp, 1 s, 400, []
           billing keeps up. At 14:04:10 UTC, it went on after 70480 records of t1 that Kafka had deleted unread.
@@ -897,6 +924,7 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
                 }
             }
         }
+
         assert_eq!(named_causes(&reports), [LagCause::CrashLoop]);
         assert!(
             reports[12..]

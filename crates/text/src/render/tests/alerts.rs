@@ -30,6 +30,7 @@ fn topology() -> Topology {
         internal: false,
         min_isr: Some(2),
     };
+
     Topology {
         brokers: (1..=4).map(|id| (b(id), registration.clone())).collect(),
         topics: [(ORDERS, topic)].into(),
@@ -120,6 +121,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         - Details: tanist why inc-4
     "#]],
     );
+
     let back = FailedBroker {
         recovery: Recovery::CatchingUp,
         ..CRASHED
@@ -134,6 +136,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         - Details: tanist why inc-4
     "#]],
     );
+
     let often = FailedBroker {
         failures: 4,
         ..CRASHED
@@ -218,6 +221,7 @@ fn alert_about_a_low_throttle_says_how_to_raise_it() {
         bytes_per_s: 10,
         takes,
     };
+
     shows(
         &slow_copies(&copies, &topology()),
         &expect![[r#"
@@ -264,6 +268,7 @@ fn failing_new_connections_are_explained() {
             - The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, and its settings max.connections and max.connections.per.ip.
         "#]],
     );
+
     let expired = ProbeError::LoginFailed(LoginFailure::CertificateExpired);
     shows(
         &new_connections_fail(&failing(expired), true, BTreeSet::new()),
@@ -311,6 +316,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
             - Details: tanist why inc-4
         "#]],
     );
+
     let partitions = AffectedPartitions {
         offline: orders(0..8),
         ..AffectedPartitions::default()
@@ -348,6 +354,7 @@ fn alert_says_why_tanist_does_not_act() {
         - Details: tanist why inc-4
     "#]],
     );
+
     check(
         &[CRASHED],
         partitions,
@@ -359,6 +366,7 @@ fn alert_says_why_tanist_does_not_act() {
         - Details: tanist why inc-4
     "#]],
     );
+
     let kind = FindingKind::MetadataLagging;
     let lagging = [failed(3, kind, 1, Recovery::Down)];
     let only_told = Inaction::WarningOnly(kind);
@@ -388,6 +396,7 @@ fn alert_without_an_incident_names_the_partitions() {
         - Check the brokers that have these partitions: tanist status
     "#]],
     );
+
     shows(
         &cluster(
             &AffectedPartitions::default(),

@@ -85,6 +85,7 @@ fn audit_show_contains_the_complete_record() {
             written by n1 in term 7 under policy 0c0c0c0c0c0c
         "#]],
     );
+
     shows(
         &OperatorResponse::Record(Box::new(entries().swap_remove(6))),
         expect![[r#"
@@ -108,6 +109,7 @@ fn plan_show_contains_the_complete_plan() {
         ruling: Some(held),
         ..plan_view()
     };
+
     shows(
         &OperatorResponse::Plan(Box::new(view)),
         expect![[r#"
@@ -144,6 +146,7 @@ fn plan_show_contains_the_complete_plan() {
             inc-4, decided in record 5, digest 5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e
         "#]],
     );
+
     shows(
         &OperatorResponse::Plans(vec![plan_view()]),
         expect![[r#"
@@ -185,6 +188,7 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
             },
         ],
     };
+
     shows(
         &OperatorResponse::Verified(found),
         expect![[r#"
@@ -218,6 +222,7 @@ fn refused_command_says_what_to_do() {
               steps: ReorderAndElect instead of RemoveFromIsr
         "#]],
     );
+
     shows(
         &OperatorResponse::NoQuorum {
             term: Term(9),
@@ -228,6 +233,7 @@ fn refused_command_says_what_to_do() {
               anyway, create a file named PAUSE in the data directory of any node.
         "#]],
     );
+
     shows(
         &OperatorResponse::MoreApprovalsNeeded {
             plan: PLAN,
@@ -237,6 +243,7 @@ fn refused_command_says_what_to_do() {
             you approved plan 5e5e5e5e5e5e; 1 more person must approve it before it runs
         "#]],
     );
+
     let eve = Person("eve\u{1b}[31m".to_owned());
     shows(
         &OperatorResponse::Refused(RequestRefusal::MissingRole {
@@ -262,6 +269,7 @@ fn refused_step_says_how_to_get_the_missing_right() {
         status: StepStatus::Refused(StepRefusal::Denied),
         kafka_message: None,
     }];
+
     let denied = Outcome {
         plan: PLAN,
         steps,

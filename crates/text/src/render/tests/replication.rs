@@ -85,6 +85,7 @@ fn empty_list_says_what_is_well() {
         counts,
         ..PartitionsView::default()
     };
+
     shows(
         &OperatorResponse::Partitions(view),
         expect![[r#"
@@ -108,6 +109,7 @@ fn brokers() -> BrokersView {
         bytes_in_per_s: None,
         disk_percent: None,
     };
+
     let brokers = vec![
         broker(1, BrokerState::Active, 0, Some(Lag::default()), None),
         broker(2, BrokerState::Fenced, 60, None, None),
@@ -142,6 +144,7 @@ fn partitions() -> PartitionsView {
         reassigning: number == 9,
         problems: problems.to_vec(),
     };
+
     let none = Some(Lag::default());
     let partitions = vec![
         partition(
@@ -178,6 +181,7 @@ fn partitions() -> PartitionsView {
         ),
         partition(9, Some(1), [true, true, false], [None, none, none], &[]),
     ];
+
     let counts = PartitionCounts {
         partitions: 60,
         offline: 1,
@@ -187,6 +191,7 @@ fn partitions() -> PartitionsView {
         lagging: 2,
         reassigning: 1,
     };
+
     PartitionsView {
         metadata_age: Duration::from_millis(200),
         counts,
@@ -237,6 +242,7 @@ fn restart_check_names_what_speaks_against_it() {
         },
         RestartObjection::NoMajority,
     ];
+
     let view = |reasons: Vec<RestartObjection>, is_down, relieved| RestartCheckView {
         broker: b(2),
         may_restart: reasons.is_empty(),
@@ -265,6 +271,7 @@ fn restart_check_names_what_speaks_against_it() {
               Tanist has no majority, so it may not know which brokers work: see `tanist status`
         "#]],
     );
+
     let yes = |is_down, relieved: TopicCounts| {
         OperatorResponse::RestartCheck(view(vec![], is_down, relieved))
     };
@@ -274,6 +281,7 @@ fn restart_check_names_what_speaks_against_it() {
         yes, b2 may be restarted now
     "#]],
     );
+
     shows(
         &yes(true, TopicCounts::new()),
         expect![[r#"

@@ -79,12 +79,14 @@ fn status_says_what_happens_next_for_each_incident() {
                 failback,
                 ..view.incidents.remove(0)
             }];
+
             let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
             assert!(
                 text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")),
                 "{expected:?} is not in\n{text}"
             );
         };
+
     let no_action = |why| Some(IncidentState::NoAction(why));
     let crashed = Inaction::NothingToDo(FindingKind::BrokerCrashed);
     check(
@@ -95,6 +97,7 @@ fn status_says_what_happens_next_for_each_incident() {
     );
     let moving = "b1 has crashed; Tanist is moving the leadership of its partitions";
     check(Some(IncidentState::InFlight(PLAN)), true, None, moving);
+
     check(
         Some(IncidentState::PendingApproval(PLAN)),
         false,
@@ -110,6 +113,7 @@ fn status_says_what_happens_next_for_each_incident() {
         None,
         "b1 has crashed; other brokers lead its partitions. Start b1 again",
     );
+
     check(
         no_action(Inaction::Held(vec![Objection::Paused])),
         false,
@@ -121,6 +125,7 @@ fn status_says_what_happens_next_for_each_incident() {
     check(no_action(crashed), true, Some(200), waits);
     let catches_up =
         "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";
+
     check(
         no_action(Inaction::NoPlan(NoPlan::NotStableYet)),
         true,
@@ -146,6 +151,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
         problems: vec!["Kafka answers with another cluster's id: set node.cluster".to_owned()],
         ..status()
     };
+
     shows(
         &OperatorResponse::Status(Box::new(view)),
         expect![[r#"
@@ -183,6 +189,7 @@ fn status_says_how_to_get_missing_data() {
         alerts: vec![],
         ..status()
     };
+
     let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(110));
     let told = &text[text.find("\nThis node cannot check").unwrap()..];
     expect![[r#"
@@ -251,6 +258,7 @@ fn status() -> StatusView {
         reaches_controller: local_health.map(|score| score < 4),
         policy: local_health.map(|_| Digest([0x0c; 32])),
     };
+
     let broker = |id, rack: &str, seen: Vec<(u64, ObservationView)>| BrokerView {
         id: b(id),
         rack: Some(Rack(rack.to_owned())),
@@ -265,6 +273,7 @@ fn status() -> StatusView {
         failed_log_dirs: Some(0),
         detection: None,
     };
+
     let dead = seen(Reachability::Refused, MetadataLagState::Missing);
     StatusView {
         now_wall_ms: 1_795_318_320_000,

@@ -60,9 +60,11 @@ pub(super) fn explain(
         };
         reply.add_line(format!("{minute}, {why}"));
     }
+
     for (incident, open) in &then.incidents {
         explain_open_incident(*incident, open, &minute, &then.names, reply);
     }
+
     explain_pause_and_mode(&then, reply);
     if let Some(first) = partial {
         // Older records may contain an incident or a pause that was still in force.
@@ -71,6 +73,7 @@ pub(super) fn explain(
              have been in force"
         ));
     }
+
     explain_still_held(at, records, &then.names, reply);
     explain_other_records(at, records, &then.names, reply);
     explain_gap(&then, reply);
@@ -96,6 +99,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
             sent.insert(alert.key.clone(), (*index, record.wall_ms, alert));
         }
     }
+
     let mut sent: Vec<_> = sent.into_values().collect();
     sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
     for (index, sent_at, alert) in sent {
@@ -112,6 +116,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
         let end = end.map_or("not over yet".to_owned(), |(_, end)| {
             format!("over since {} UTC", utc_text(end.wall_ms))
         });
+
         // The record may only update an alert that people have received before.
         let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
         let versions = earlier.filter_map(|(_, record)| match &record.body {
@@ -121,6 +126,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
             Body::AlertEnded { key } if *key == alert.key => Some(None),
             _ => None,
         });
+
         let sent_at = versions
             .map_while(|same_level| same_level)
             .last()
@@ -148,6 +154,7 @@ fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
         next_record: records.get(until().count()),
         ..StateAtTime::default()
     };
+
     until().for_each(|(index, record)| apply_record(&mut then, at, *index, record));
     then
 }
@@ -229,9 +236,11 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
             ),
         );
     }
+
     for (node, (index, file)) in &then.pause_files {
         reply.add_cited(*index, format!("  {}", sentences::pause_file(*node, *file)));
     }
+
     if let Some((index, mode)) = &then.mode {
         let effect = match mode.as_str() {
             "observe" => ", in which Tanist changes nothing",
@@ -260,6 +269,7 @@ fn explain_open_incident(
         ));
         return explain_finding(open.finding.0, open.finding.1, reply);
     };
+
     let no_action = format!("Tanist did not act on {incident}");
     let did = match &decision.verdict {
         DecidedAction::Act { .. } => format!("Tanist acted on {incident}"),
@@ -274,6 +284,7 @@ fn explain_open_incident(
             format!("{no_action}: {}", sentences::inaction(why, names).plain())
         }
     };
+
     reply.add_line(format!(
         "{minute}, {did} (record {index} from {})",
         utc_text(decided_at)
@@ -288,6 +299,7 @@ fn explain_open_incident(
             ));
         }
     }
+
     explain_finding(open.finding.0, open.finding.1, reply);
 }
 
@@ -314,6 +326,7 @@ fn explain_other_records(
     if own.is_empty() {
         reply.add_line("  Tanist recorded nothing in this minute");
     }
+
     for (index, record) in own {
         if !reply.cites.contains(index) {
             reply.add_cited(
@@ -336,6 +349,7 @@ fn explain_still_held(
         let Body::InactionRepeated { why, duration, .. } = &record.body else {
             continue;
         };
+
         let from = record
             .wall_ms
             .saturating_sub(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
@@ -349,6 +363,7 @@ fn explain_still_held(
             } else {
                 sentences::inaction(why, names).plain()
             };
+
             let from = utc_text(from);
             let to = utc_text(record.wall_ms);
             reply.add_cited(
@@ -364,6 +379,7 @@ fn explain_gap(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
     let Some((last, before)) = then.last_record else {
         return;
     };
+
     reply.cite(*last);
     match then.next_record {
         None => reply.add_line(format!(

@@ -40,6 +40,7 @@ pub(super) fn explain(
             .incident
             .is_none_or(|incident| recorded.record.incident == Some(incident))
     };
+
     let matching = |recorded: &&RecordedChoice<'_>| {
         of_incident(recorded)
             && match (question.broker, question.negated) {
@@ -51,15 +52,18 @@ pub(super) fn explain(
                 (None, _) => true,
             }
     };
+
     let Some(newest) = all.iter().find(matching) else {
         return explain_no_match(asked, question, &all, reply);
     };
+
     explain_decision(newest, asked, records, reply);
     match (question.broker, question.negated) {
         (Some(broker), Negated::Yes) => reply.add_line(passed_over_text(newest.choice, broker)),
         _ => reply
             .add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
     }
+
     let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
     choice_lines(newest.choice, &names)
         .into_iter()
@@ -91,11 +95,13 @@ pub(super) fn explain_passed_over(
             .collect();
         (!passed.is_empty()).then_some((index, record, decision, passed))
     });
+
     let Some((index, record, decision, passed)) = newest else {
         return reply.add_line(format!(
             "no record shows that {broker} was a candidate and was not chosen"
         ));
     };
+
     let names = TopicNames::from_topology(&decision.snapshot.topology);
     let incident = record
         .incident
@@ -109,6 +115,7 @@ pub(super) fn explain_passed_over(
             decision_text(decision, &names)
         ),
     );
+
     for choice in passed {
         reply.add_line(format!(
             "  {}: {}",
@@ -128,6 +135,7 @@ fn find_choice<'a>(
     let Body::Decided(decision) = &record.body else {
         return None;
     };
+
     let ids = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
     decision.plan.as_ref()?.choices.iter().find_map(|choice| {
         let wanted = ids.iter().map(|topic| PartitionId {
@@ -157,6 +165,7 @@ fn explain_no_match(
     let Some(newest) = all.first() else {
         return reply.add_line(format!("no record is about the leader of {name}"));
     };
+
     let leads = newest
         .choice
         .chosen
@@ -170,6 +179,7 @@ fn explain_no_match(
     } else {
         "chose"
     };
+
     reply.add_line(format!(
         "no record {did} {asked} for {name}; record {} chose {leads}",
         newest.index
@@ -194,6 +204,7 @@ fn explain_decision(
         .incident
         .map(|incident_id| format!(" in {incident_id}"))
         .unwrap_or_default();
+
     let outcome = outcome_of(one, records);
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
@@ -209,6 +220,7 @@ fn explain_decision(
         DecidedAction::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
         DecidedAction::DoNothing(_) => (chosen, ", but the plan was stopped"),
     };
+
     let at = utc_seconds(one.record.wall_ms);
     reply.add_cited(
         one.index,
@@ -218,12 +230,14 @@ fn explain_decision(
         reply.add_line(format!("  {}", sentences::finding(finding)));
         reply.add_detail(format!("    {}", sentences::evidence(finding)));
     }
+
     let names = TopicNames::from_topology(&one.decision.snapshot.topology);
     if let Some(ruling) = &one.decision.ruling {
         ruling_lines(ruling, &names)
             .into_iter()
             .for_each(|line| reply.add_detail(format!("  {line}")));
     }
+
     if let Some((index, outcome)) = outcome {
         reply.add_detail(format!(
             "  Result: {} (record {index})",
@@ -296,6 +310,7 @@ pub(in crate::render) fn winner_text(choice: &LeaderChoice) -> String {
     let Some(chosen) = choice.chosen else {
         return "no replica was eligible to lead the partition".to_owned();
     };
+
     let others = choice
         .candidates
         .iter()
@@ -308,6 +323,7 @@ pub(in crate::render) fn winner_text(choice: &LeaderChoice) -> String {
             ))
         })
         .min();
+
     match next {
         None => format!("{chosen} was the only eligible replica"),
         Some((_, next)) => comparison_text(choice, chosen, next),
@@ -339,11 +355,13 @@ fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> 
     if one.promotion != other.promotion {
         return format!("the settings prefer {better} to {worse} (score.promotion)");
     }
+
     if one.shares_failed_rack != other.shares_failed_rack {
         return format!(
             "{better} is better than {worse}, which is in the rack of the failed broker"
         );
     }
+
     if one.weighted_permille != other.weighted_permille {
         let parts = [
             ("lag", one.lag_permille, other.lag_permille),
@@ -371,6 +389,7 @@ fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> 
             ),
             ("health", one.health_permille, other.health_permille),
         ];
+
         let differ = parts.iter().filter(|(_, one, other)| one != other);
         let differ = differ
             .map(|(part, one, other)| format!("{part} {one} against {other}"))
@@ -383,11 +402,13 @@ fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> 
              better)"
         );
     }
+
     if one.position != other.position {
         return format!(
             "{better} and {worse} have the same score, and {better} comes first in the original \
              replica order"
         );
     }
+
     format!("{better} and {worse} are equal, and the lower ID wins")
 }

@@ -49,6 +49,7 @@ pub(super) fn story(
         }
         _ => None,
     });
+
     match requested {
         Some((at, plan, by)) => change_story(id, at, plan, by, &own),
         None => incident_story(id, &own, session_timeout),
@@ -110,9 +111,11 @@ fn change_story(
             _ => {}
         }
     }
+
     if !approved.is_empty() {
         lines.push(text!("  approved by {}", join_and(approved)));
     }
+
     lines.push(match end {
         Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
         Some((at, ChangeStatus::Rejected { by, reason })) => {
@@ -135,6 +138,7 @@ fn change_story(
         ),
         Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
     });
+
     lines.push(text!("  all about it: {}", actions::show_change(id)));
     lines
 }
@@ -145,6 +149,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
     let Some(own) = failures_in(own).next_back() else {
         return Vec::new();
     };
+
     let opened = own.iter().find_map(|record| match &record.body {
         Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
             Some((record.wall_ms, finding))
@@ -154,6 +159,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
     let Some((opened_ms, first)) = opened else {
         return Vec::new();
     };
+
     let last = own
         .iter()
         .rev()
@@ -168,12 +174,14 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         time(began),
         sentences::problem(kind, last.broker)
     )];
+
     if failures > 1 {
         lines.push(text!(
             "  this is its last failure of {failures}: {}",
             actions::more_details(&format!("why {id}"))
         ));
     }
+
     let response = report.as_ref().map(|report| &report.response);
     lines.extend(impact(first, response).map(|impact| text!("  impact: {impact}")));
     if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
@@ -181,6 +189,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
     {
         lines.push(text!("  new leaders: {}", join_and(new_leaders)));
     }
+
     if let Some(report) = &report {
         if report.in_mode_auto.is_some() {
             lines.push(text!("  Tanist: {}", response_text(report)));
@@ -192,6 +201,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
             ));
         }
     }
+
     let closed = own.iter().rev().find_map(|record| match &record.body {
         Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),
         _ => None,
@@ -204,6 +214,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         ));
         return lines;
     }
+
     let decision = own.iter().rev().find_map(|record| match &record.body {
         Body::Decided(decision) => Some(decision.as_ref()),
         _ => None,
@@ -213,6 +224,7 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
             .and_then(|decision| now(decision, &names))
             .map(|now| text!("  now: {}", now)),
     );
+
     // The records do not show whether the broker answers at this moment.
     lines.push(text!(
         "  not ended yet; to see how {} is now: {}",
@@ -227,6 +239,7 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
     if first.kind == FindingKind::SlowFollower {
         return Some("writes with acks=all waited for it, until it left the ISR".to_owned());
     }
+
     if first.partitions_led == 0 {
         return (first.kind.needs_failover()).then(|| {
             "it led no partitions, so only writes with acks=all waited for it, until it left the \
@@ -234,6 +247,7 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
             .to_owned()
         });
     }
+
     let led = count_text(first.partitions_led, "partition");
     Some(match response {
         Some(IncidentResponse::MovedLeadership {

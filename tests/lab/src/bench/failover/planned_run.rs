@@ -62,6 +62,7 @@ impl PlannedRun {
         let cluster = &testbed.cluster;
         let has_trio = self.arm == Arm::Tanist;
         let conditions = environment.conditions(has_trio);
+
         // The folder must outlive the processes that write to it.
         let (trio, _folder) = if has_trio {
             Some(start_trio(cluster, environment).await?)
@@ -77,10 +78,12 @@ impl PlannedRun {
             records_per_s: RECORDS_PER_S,
         })
         .await?;
+
         if let Some(trio) = &trio {
             trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT)
                 .await?;
         }
+
         let probe = Probe::new(cluster.bootstrap(Listener::Clients), TOPIC, self.partitions);
         let at = cluster.inject(&self.fault_on_leader())?;
         let (acks_all, acks_one) = probe.measure_both_acks(at, environment.watch_time).await;
@@ -90,6 +93,7 @@ impl PlannedRun {
         };
         drop(trio);
         stop_load(load);
+
         Ok(FailoverMeasurement {
             key: self.key(&environment.kafka, &environment.settings),
             conditions,

@@ -74,9 +74,11 @@ pub(super) fn section(measurements: &[&FailoverMeasurement]) -> String {
         };
         tables.entry(table_key).or_default().push(measurement);
     }
+
     if tables.is_empty() {
         return "No results yet.".to_owned();
     }
+
     let describe = |(key, runs): (&TableKey, &Vec<_>)| {
         format!("{}\n\n{}", describe_conditions(key, runs), table(runs))
     };
@@ -96,6 +98,7 @@ fn describe_conditions(table_key: &TableKey, measurements: &[&FailoverMeasuremen
         DataStorage::Memory => "in memory",
         DataStorage::Disk => "on a disk",
     };
+
     let runs = measurements.len();
     let set: String = settings
         .iter()
@@ -117,6 +120,7 @@ fn table(measurements: &[&FailoverMeasurement]) -> Table {
         "faster than stock",
         "acks=1 p50 / max",
     ]);
+
     for fault in LeaderFault::value_variants().iter().copied() {
         for partitions in PARTITION_COUNTS {
             for arm in Arm::value_variants()
@@ -138,6 +142,7 @@ fn table(measurements: &[&FailoverMeasurement]) -> Table {
             }
         }
     }
+
     table
 }
 
@@ -173,6 +178,7 @@ impl RowKey<'_> {
                 run.conditions.tanist_build.as_deref(),
             ) == (arm, fault, partitions, build)
         });
+
         let runs: Vec<&FailoverMeasurement> = own_runs.copied().collect();
         let all = Spread::of(runs.iter().map(|run| run.all_worst_ms))?;
         let one = Spread::of(runs.iter().map(|run| run.one_worst_ms))?;
@@ -210,12 +216,14 @@ fn row(measurements: &[&FailoverMeasurement], row_key: &RowKey<'_>) -> Vec<Strin
         row_key.name(),
         n.to_string(),
     ];
+
     let Some(own) = own else {
         return head
             .into_iter()
             .chain(["not measured", "-", "-"].map(str::to_owned))
             .collect();
     };
+
     let stock = RowKey {
         arm: Arm::Stock,
         build: None,
@@ -228,6 +236,7 @@ fn row(measurements: &[&FailoverMeasurement], row_key: &RowKey<'_>) -> Vec<Strin
         || "-".to_owned(),
         |tenths| format!("{}.{} x", tenths / 10, tenths % 10),
     );
+
     let tail = [own.acks_all.to_string(), speedup, own.acks_one.to_string()];
     head.into_iter().chain(tail).collect()
 }
@@ -299,6 +308,7 @@ mod tests {
             .iter()
             .map(|row| row[3..5].join(": "))
             .collect();
+
         assert_eq!(stock, ["1: 9.90 s / 9.90 s", "1: 8.50 s / 8.50 s"]);
         // Each release has its own table.
         let tanist: Vec<String> = rows(&text, "tanist")

@@ -97,6 +97,7 @@ impl Testbed {
         let plan = TopicPlan::led_by(TOPIC, VICTIM, partitions, &cluster.brokers());
         let topic = cluster.create_topic(&plan).await?;
         let background_load = start_background_load(&cluster).await?;
+
         Ok(Self {
             requirements,
             cluster,
@@ -120,6 +121,7 @@ impl Testbed {
             format!("{VICTIM} to lead all partitions of {TOPIC} again"),
             RECOVERY_TIMEOUT,
         );
+
         loop {
             // Kafka refuses the election until the first replica of each partition is in sync. The
             // next round tries again.
@@ -132,6 +134,7 @@ impl Testbed {
             {
                 return Ok(());
             }
+
             wait.pause(POLL_INTERVAL, || format!("{elected:?}; {topic:?}"))
                 .await?;
         }
@@ -153,6 +156,7 @@ async fn start_background_load(cluster: &Cluster) -> Result<JoinSet<()>, LabErro
             .filter(|broker| broker != leader);
         [*leader].into_iter().chain(rest).collect()
     });
+
     let plan = TopicPlan {
         name: BACKGROUND_TOPIC.to_owned(),
         replicas: lists.collect(),
@@ -167,5 +171,6 @@ async fn start_background_load(cluster: &Cluster) -> Result<JoinSet<()>, LabErro
             );
         }
     }
+
     Ok(tasks)
 }

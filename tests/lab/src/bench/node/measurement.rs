@@ -92,6 +92,7 @@ impl fmt::Display for NodeMeasurement {
                 (requests.target.as_str(), self.rate_centi(requests))
             });
             let mib = node.memory.resident_kib / 1_024;
+
             write!(
                 f,
                 " n{}{role} {mib} MiB, CPU {cpu} permille, {} requests/s to {target};",
@@ -99,6 +100,7 @@ impl fmt::Display for NodeMeasurement {
                 hundredths(rate)
             )?;
         }
+
         Ok(())
     }
 }

@@ -49,6 +49,7 @@ impl PlannedRun {
         for plan in topic_plans(self.partitions, &cluster.brokers()) {
             cluster.create_topic(&plan).await?;
         }
+
         let trio = Trio::start(
             &cluster,
             &cluster.folder().join("trio"),
@@ -61,6 +62,7 @@ impl PlannedRun {
         time::sleep(SETTLE_TIME).await;
         let leader = trio.await_leader(WARM_UP_TIMEOUT).await?;
         let (watched, mut nodes) = watch_nodes(&cluster, &trio, environment.watch_time).await?;
+
         // A node that leads before and after the run has led all the time, because nothing happens
         // during the run.
         let leader_at_end = trio.await_leader(WARM_UP_TIMEOUT).await?;
@@ -70,6 +72,7 @@ impl PlannedRun {
         {
             node.trio_role = TrioRole::Leader;
         }
+
         Ok(NodeMeasurement {
             key: self.key(&environment.kafka),
             conditions,
@@ -93,6 +96,7 @@ fn topic_plans(partitions: u32, brokers: &[BrokerId]) -> Vec<TopicPlan> {
             .take(brokers.len().min(3))
             .collect()
     };
+
     let topic = |(number, numbers): (usize, &[usize])| TopicPlan {
         name: format!("many-{number}"),
         replicas: numbers.iter().map(replicas).collect(),
@@ -121,6 +125,7 @@ async fn watch_nodes(
             .map(|(id, pid)| Ok((*id, cpu_time(*pid)?)))
             .collect::<Result<BTreeMap<_, _>, LabError>>()
     };
+
     let began = clock::now();
     let first = request_counts(cluster);
     let cpu_before = times()?;
@@ -138,6 +143,7 @@ async fn watch_nodes(
         last = now;
         due += SAMPLE_INTERVAL;
     }
+
     let watched = began.elapsed();
     let cpu_after = times()?;
     let mut nodes = Vec::new();
@@ -151,6 +157,7 @@ async fn watch_nodes(
                 max_per_s: most.get(target).copied().unwrap_or_default(),
             });
         let cpu = |times: &BTreeMap<u8, Duration>| times.get(id).copied().unwrap_or_default();
+
         nodes.push(NodeUsage {
             id: *id,
             trio_role: TrioRole::Follower,
@@ -159,6 +166,7 @@ async fn watch_nodes(
             requests: requests.collect(),
         });
     }
+
     Ok((watched, nodes))
 }
 
@@ -190,6 +198,7 @@ mod tests {
                 .filter(|replicas| replicas[0] == BrokerId(broker))
                 .count()
         };
+
         assert_eq!(
             [leaderships(1), leaderships(2), leaderships(3)],
             [84, 83, 83]

@@ -27,6 +27,7 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
         "requests/s per broker",
         "max in one second",
     ]);
+
     for partitions in measurements
         .iter()
         .map(|run| run.partitions)
@@ -36,6 +37,7 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
             table.add_row(row(measurements, partitions, role));
         }
     }
+
     table
 }
 
@@ -50,6 +52,7 @@ fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Ve
             .flat_map(|run| run.nodes.iter().map(move |node| (*run, node)))
             .filter(|(_, n)| n.trio_role == role)
     };
+
     let spread = |of: &dyn Fn(&NodeMeasurement, &NodeUsage) -> u64, write: fn(u64) -> String| {
         let spread = median_and_max(nodes().map(|(run, node)| of(run, node)));
         spread.map_or_else(
@@ -66,6 +69,7 @@ fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Ve
             .max()
             .unwrap_or_default()
     };
+
     vec![
         partitions.to_string(),
         role.to_string(),
@@ -129,6 +133,7 @@ mod tests {
                 .map(str::to_owned)
                 .collect::<Vec<_>>()
         };
+
         let leader = [
             "2",
             "30.0 MiB / 40.1 MiB",
@@ -138,6 +143,7 @@ mod tests {
             "5.00 / 5.50",
             "9 / 9",
         ];
+
         assert_eq!(row(["2000", "leader"])[2..], leader);
     }
 }

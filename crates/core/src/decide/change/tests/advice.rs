@@ -24,8 +24,10 @@ fn check(cluster: &str, expected: &Expect) {
             } => format!("{risk}, {:?} bytes: {request:?}", preview.bytes),
             other => format!("{other:?}"),
         };
+
         text.push_str(&format!("{problem}\n  {remedy}\n"));
     }
+
     text.push_str(&format!(
         "more topics: {}, unchecked: {:?}\n",
         view.more_topics, view.unchecked
@@ -107,6 +109,7 @@ fn missing_brokers_are_named_instead_of_a_change() {
         more topics: 0, unchecked: Some(BrokersDown({BrokerId(4)}))
     "#]],
     );
+
     let two = Cluster::parse("broker b1\nbroker b2\np0 led b1 of 1,2 isr 1,2 min 2\n").advise();
     assert!(
         matches!(two.advice[0].remedy, Remedy::Refused { .. }),

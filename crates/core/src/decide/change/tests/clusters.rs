@@ -53,6 +53,7 @@ impl Cluster {
             maintenance,
             ..PlannedWork::default()
         };
+
         let mut cluster = Self {
             readings,
             work,
@@ -64,6 +65,7 @@ impl Cluster {
             .iter()
             .map(|line| line.split_whitespace().collect())
             .collect();
+
         let numbers = |word: &str| -> Option<Vec<u64>> {
             let line = words.iter().find(|line| line[0] == word)?;
             Some(
@@ -73,10 +75,12 @@ impl Cluster {
                     .collect(),
             )
         };
+
         if let Some(size) = numbers("size") {
             let disk = numbers("disk").map(|disk| (disk[0], disk[1]));
             cluster.set_sizes(size[0], disk);
         }
+
         let settings = |word: &str| -> BTreeMap<String, String> {
             let lines = words.iter().filter(|line| line[0] == word);
             lines
@@ -86,6 +90,7 @@ impl Cluster {
         let topics: Vec<TopicId> = cluster.topology().topics.keys().copied().collect();
         let defaults = settings("setting");
         let own = settings("own");
+
         let own_of = |topic: TopicId| {
             if topic == topic_id(1) {
                 own.clone()
@@ -100,6 +105,7 @@ impl Cluster {
                 .map(|topic| (*topic, effective_of(*topic)))
                 .collect(),
         );
+
         cluster.readings.own_topic_settings = Arc::new(
             topics
                 .iter()
@@ -214,6 +220,7 @@ impl Cluster {
                 NextStep::Done => break,
             }
         }
+
         let id = ChangeId(IncidentId(self.past.len() as u64 + 1));
         self.past.insert(id, Arc::new(plan));
         id
@@ -286,6 +293,7 @@ impl Cluster {
             | ChangeStep::ChangeSettings { .. }
             | ChangeStep::ChangeTanist { .. } => {}
         }
+
         self.set_topology(topology);
     }
 }
@@ -320,6 +328,7 @@ pub(super) fn show(plan: Result<ChangePlan, ChangeRefusal>) -> String {
     {
         text.push_str(&format!("  {}\n", show_step(step)));
     }
+
     let preview = &plan.preview;
     let known = [
         preview.bytes.map(|bytes| format!("{bytes} bytes")),
@@ -340,6 +349,7 @@ pub(super) fn show(plan: Result<ChangePlan, ChangeRefusal>) -> String {
             .racks
             .map(|(before, after)| format!("racks from {before} to {after}")),
     ];
+
     let known: Vec<String> = known.into_iter().flatten().collect();
     if !known.is_empty() {
         text.push_str(&format!("  {}\n", known.join(", ")));
@@ -347,6 +357,7 @@ pub(super) fn show(plan: Result<ChangePlan, ChangeRefusal>) -> String {
     for warning in &plan.warnings {
         text.push_str(&format!("  warning: {warning:?}\n"));
     }
+
     text
 }
 
@@ -369,6 +380,7 @@ fn show_step(step: &ChangeStep) -> String {
         };
         partitions.iter().map(one).collect::<Vec<_>>().join(" ")
     };
+
     let lists = |replicas: &[Vec<BrokerId>]| {
         replicas
             .iter()
@@ -395,11 +407,13 @@ fn show_step(step: &ChangeStep) -> String {
                     value(&change.from),
                     value(&change.to)
                 );
+
                 match owners.iter_mut().find(|(same, _)| *same == what) {
                     Some((_, owners)) => owners.push(owner),
                     None => owners.push((what, vec![owner])),
                 }
             }
+
             let lines: Vec<String> = owners
                 .iter()
                 .map(|(what, owners)| format!("{} {what}", owners.join(",")))

@@ -47,6 +47,7 @@ fn measurement_shows_copies_racks_and_shares() {
         refusing_writes: 0,
         under_replicated: 0,
     };
+
     assert_eq!(before, expected);
     cluster.carry_out(plan.clone());
     assert_eq!(
@@ -60,6 +61,7 @@ fn measurement_shows_copies_racks_and_shares() {
         (effect.copied_bytes, effect.after.racks, effect.worse),
         (Some(3_000_000_000), Some(3), vec![])
     );
+
     set_traffic(&mut cluster, [1, 0, 0]);
     assert_eq!(
         cluster.measure(&plan).busiest_broker,
@@ -85,6 +87,7 @@ fn worse_is_what_more_partitions_or_a_new_leader_suffer_from() {
         set_traffic(&mut cluster, traffic);
         effect(&cluster, &plan, &before).worse
     };
+
     let calm = "isr 1,2 min 2";
     assert_eq!(worse([60, 50, 50], calm), []);
     assert_eq!(worse([50, 90, 30], calm), [], "a little more");
@@ -94,6 +97,7 @@ fn worse_is_what_more_partitions_or_a_new_leader_suffer_from() {
         [],
         "the change has moved no leader to b1"
     );
+
     assert_eq!(
         worse([60, 50, 50], "isr 1 min 1"),
         [Worsening::UnderReplicated]
@@ -115,6 +119,7 @@ fn forecast_and_measurement_compare_all_disks() {
         .keys()
         .map(|id| (*id, 1_000_000_000))
         .collect();
+
     cluster
         .readings
         .note_log_dirs(&log_dirs_reading(1, Timestamp(2), vec![dir], replica_bytes));
@@ -124,6 +129,7 @@ fn forecast_and_measurement_compare_all_disks() {
         percent_before: 70,
         percent_after: 70,
     };
+
     assert_eq!(plan.preview.fullest_disk, Some(expected));
     assert_eq!(cluster.measure(&plan).fullest_disk_percent, Some(70));
 }

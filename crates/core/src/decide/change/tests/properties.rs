@@ -32,6 +32,7 @@ fn cluster() -> impl Strategy<Value = String> {
                     if *is_fenced { " fenced" } else { "" }
                 ));
             }
+
             for (number, (replicas, in_sync)) in partitions.iter().enumerate() {
                 let list = |brokers: Vec<&i32>| {
                     brokers
@@ -50,11 +51,13 @@ fn cluster() -> impl Strategy<Value = String> {
                 } else {
                     list(isr)
                 };
+
                 let replicas = list(replicas.iter().collect());
                 text.push_str(&format!(
                     "p{number} led {leader} of {replicas} isr {isr} min {min}\n"
                 ));
             }
+
             text
         },
     )

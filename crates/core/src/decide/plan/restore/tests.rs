@@ -80,6 +80,7 @@ fn undo_needs_only_the_original_leader_in_sync() {
         &policy,
     )
     .expect("a plan");
+
     expect![[r#"
         restore
           1. Immediately ReorderAndElect p0 2,3,1->1,2,3
@@ -100,6 +101,7 @@ fn failback_continues_if_another_broker_is_in_maintenance() {
         partitions: (0..=5).map(partition).collect(),
         ..undo().remove(0)
     };
+
     let both = [movable.clone(), delayed.clone()];
     let healthy = "n1 sees b3 reachable 301s\nn2 sees b3 reachable 301s\n";
     let moved = format!("{UNDONE}{healthy}p6 led b2 of 2,3,1 isr 1,2,3 min 2\nmaintenance b3\n");
@@ -112,6 +114,7 @@ fn failback_continues_if_another_broker_is_in_maintenance() {
           2. AfterPreviousStep ReorderAndElect p1..p5(5) 2,3,1->1,2,3
     "#]]
     .assert_eq(&format!("restore\n{}", show_plan(&plan)));
+
     assert_eq!(plan.undo, [movable]);
     assert_eq!(guard(&plan, None, &snapshot, &policy), GuardRuling::Allowed);
     // Only the partition of b3 is left. The plan contains it, and the guard gives the reason for
@@ -136,6 +139,7 @@ fn lagging_broker_gets_no_leadership_back() {
         failback(&format!("{UNDONE}{lags}")),
         Err(NoPlan::NoEligibleReplica((0..=6).map(partition).collect()))
     );
+
     // If the broker lags only after the plan was made, the guard stops the plan.
     let (healthy, policy) = parse(UNDONE);
     let plan =
@@ -145,6 +149,7 @@ fn lagging_broker_gets_no_leadership_back() {
     let GuardRuling::Held(objections) = guard(&plan, None, &stalled, &policy) else {
         panic!("not held")
     };
+
     assert!(
         objections.contains(&Objection::ClusterStateChanged),
         "{objections:?}"
@@ -170,6 +175,7 @@ fn failback_waits_until_the_first_replica_is_stable() {
         )
         .map(|plan| show_plan(&plan))
     };
+
     let waits = Err(NoPlan::NoEligibleReplica(
         [partition(6)].into_iter().collect(),
     ));
@@ -181,11 +187,13 @@ fn failback_waits_until_the_first_replica_is_stable() {
         result("n1 sees b3 refused 60ms\nn2 sees b3 late 400s\n"),
         waits
     );
+
     let long = "n1 sees b3 reachable 20s\nn2 sees b3 reachable 301s\nn3 sees b3 reachable 301s\n";
     assert!(
         result(long).is_ok(),
         "two of three nodes have seen it as healthy for long enough"
     );
+
     // An operator does not have to wait.
     let (snapshot, policy) = parse(&format!(
         "{moved}n1 sees b3 reachable 20s\nn2 sees b3 reachable 20s\n"

@@ -36,6 +36,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         text +=
             &format!("p{number} led b1 of 1,{to} isr 1,{to} min 2\nends p{number} 1=100 {to}=90\n");
     }
+
     text.extend((1..=3).map(|node| format!("n{node} sees b1 refused 90ms\n")));
     let (mut snapshot, _) = parse(&text);
     let topology = Arc::make_mut(&mut snapshot.topology);
@@ -47,6 +48,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
     for (broker, registration) in &mut topology.brokers {
         registration.rack = Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
     }
+
     for observation in snapshot
         .reports
         .values_mut()
@@ -54,6 +56,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
     {
         observation.listener = Listener(chosen.listener.as_str().into());
     }
+
     // No writes wait for the broker.
     snapshot
         .loads
@@ -65,6 +68,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         kafka_choice: Some(target(number)),
         candidates: Vec::new(),
     };
+
     let vote = Vote {
         gray_failure: None,
         ballot: Ballot::Unreachable,
@@ -92,6 +96,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         unreachable_brokers: 1,
         unreachable_for: Duration::from_millis(90),
     };
+
     (
         finding,
         plan((0..partitions).map(choice).collect()),
@@ -116,6 +121,7 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
         },
         preconditions: Vec::new(),
     };
+
     let action = Action::Unregister {
         broker: BrokerId(1),
     };
@@ -251,6 +257,7 @@ fn failback_is_described_without_a_finding() {
     plan.choices
         .iter_mut()
         .for_each(|choice| choice.chosen = Some(BrokerId(1)));
+
     for received in snapshot.reports.values_mut() {
         received
             .report
@@ -258,6 +265,7 @@ fn failback_is_described_without_a_finding() {
             .values_mut()
             .for_each(|seen| seen.reachability = Reachability::Reachable);
     }
+
     expect![[r#"
         Plan: make B1 lead again.
         S1 3 of 3 nodes can reach B1 again.
@@ -297,6 +305,7 @@ fn long_prompt_drops_neutral_statements_first() {
             .filter(|statement| statement.sign() == sign)
             .count()
     };
+
     assert_eq!(
         (kept.len(), with(Sign::Neutral), with(Sign::Against)),
         (STATEMENTS_MAX, 0, 7)

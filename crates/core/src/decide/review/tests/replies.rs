@@ -89,6 +89,7 @@ fn verdict_without_a_supporting_statement_is_refused() {
             expected,
         );
     }
+
     check(
         r#"{"because":[],"verdict":"approve","comment":""}"#,
         "unsupported",
@@ -119,6 +120,7 @@ fn reply_with_invalid_or_additional_json_is_refused() {
         &GOOD.replace("\"comment\"", "\"verdict\":\"veto\",\"comment\""),
         "malformed",
     );
+
     check(&"[".repeat(REPLY_BYTES_MAX), "malformed");
     check(&format!("{{\"a\":{}", "[".repeat(10_000)), "malformed");
     check(&" ".repeat(REPLY_BYTES_MAX + 1), "too_large");
@@ -167,6 +169,7 @@ fn only_rules_that_exist_can_be_broken() {
         wall_ms: 0,
         reason: None,
     };
+
     let brief = ReviewBrief {
         rule_check: Some(Box::new(check)),
         ..fixture()
@@ -205,6 +208,7 @@ fn only_rules_that_exist_can_be_broken() {
             Hold(RulesUnchecked(NoReview::Malformed)),
         ),
     ];
+
     for (fields, expected) in cases {
         let answer = evaluate_reply(&brief, &format!(r#"{{"assessment":"Hm.",{fields}}}"#));
         assert_eq!(
@@ -217,6 +221,7 @@ fn only_rules_that_exist_can_be_broken() {
             "{fields}"
         );
     }
+
     self::check(
         r#"{"because":["S1"],"breaks":["R1"],"verdict":"approve"}"#,
         "unknown_rule",
@@ -255,6 +260,7 @@ fn only_a_founded_doubt_holds_a_plan_back() {
         outcome(r#"{"because":["S1"],"verdict":"approve","comment":""}"#),
         ReviewOutcome::Proceed(ProceedReason::Approved)
     );
+
     for text in [
         r#"{"because":["S1"],"verdict":"veto","comment":""}"#,
         "no",
@@ -268,6 +274,7 @@ fn only_a_founded_doubt_holds_a_plan_back() {
             "{text}"
         );
     }
+
     let late = review(ReviewAnswer::NoReview(NoReview::Deadline));
     assert_eq!(
         late.outcome(),

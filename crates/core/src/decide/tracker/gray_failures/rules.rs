@@ -99,6 +99,7 @@ pub(super) fn stalled_disk(
     if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
         return None;
     }
+
     // The page cache can take records for a while after the lag has begun.
     let grows = |replica: ReplicaLogEnd| {
         replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER
@@ -106,6 +107,7 @@ pub(super) fn stalled_disk(
     if readings.replicas_of(broker).any(grows) {
         return None;
     }
+
     let is_unreadable = readings
         .broker_probe_errors
         .get(&(ProbeKind::Offsets, broker))
@@ -119,6 +121,7 @@ pub(super) fn stalled_disk(
     let partitions = busy
         .filter(|replica| is_unreadable || stands_still(replica))
         .count();
+
     (partitions > 0).then_some(GrayEvidence {
         kind: FindingKind::DiskStalled,
         since: lag.since,
@@ -144,6 +147,7 @@ pub(super) fn replication_failures(
     let Some(topology) = readings.topology() else {
         return BTreeMap::new();
     };
+
     let throttled = maybe_throttled(readings);
     let has_no_other_reason = |waiting @ WaitingPartition {
                                    id,
@@ -158,6 +162,7 @@ pub(super) fn replication_failures(
             && !partition.replicas.iter().any(may_join)
             && settled_at(waiting).is_some_and(|at| confirmed_at.since(at) >= STOPPED_AFTER)
     };
+
     let waiting: Vec<WaitingPartition<'_>> = readings
         .partitions_that_wait()
         .filter(has_no_other_reason)
@@ -165,6 +170,7 @@ pub(super) fn replication_failures(
     if waiting.is_empty() {
         return BTreeMap::new();
     }
+
     let culprits = FreshFailures::of([], readings).culprits;
     let slow = culprits
         .followers
@@ -177,6 +183,7 @@ pub(super) fn replication_failures(
             followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?,
         ))
     });
+
     // A broker that is cut off in both directions is both. It loses its leadership first, and is
     // then a slow follower.
     slow.chain(cut_off).collect()
@@ -200,6 +207,7 @@ fn slow_follower(
         .map(|waiting| waiting.since)
         .min()?
         .plus(COPIED_WITHIN);
+
     let others = readings.log_ends.keys().filter(|other| **other != broker);
     let copied: BTreeSet<BrokerId> = others
         .flat_map(|other| readings.copied_by(*other, stopped_at))
@@ -224,6 +232,7 @@ fn slow_follower(
         is_certain: true,
         acks_one_records: 0,
     };
+
     (leaders.len() >= 2).then_some(judgement)
 }
 
@@ -248,6 +257,7 @@ fn followers_cut_off(
         .flat_map(|waiting| &waiting.followers)
         .copied()
         .collect();
+
     let since = led.iter().map(|waiting| waiting.since).min()?;
     let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
         readings
@@ -259,6 +269,7 @@ fn followers_cut_off(
         .log_ends
         .keys()
         .any(|follower| sources(*follower).contains(&broker));
+
     let is_certain = followers
         .iter()
         .all(|follower| !sources(*follower).is_empty());
@@ -285,6 +296,7 @@ fn followers_cut_off(
     } else {
         0
     };
+
     let judgement = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
@@ -316,6 +328,7 @@ pub(super) fn stopped_writes(
     if led().any(|replica| replica.still_for() < WRITES_STOPPED_AFTER) {
         return None;
     }
+
     let since = led().map(|replica| replica.growth.still_since).max()?;
     let has_stopped_with_others = |replica: &ReplicaLogEnd| {
         let was_steady = replica
@@ -325,6 +338,7 @@ pub(super) fn stopped_writes(
             >= STEADY_WRITES_MIN;
         was_steady && was_busy(replica, since)
     };
+
     let stopped: Vec<PartitionId> = led()
         .filter(has_stopped_with_others)
         .map(|replica| replica.id)
@@ -332,6 +346,7 @@ pub(super) fn stopped_writes(
     if stopped.len() < 2 {
         return None;
     }
+
     // Writes also stop if they wait for followers, or if Kafka refuses them.
     let topology = readings.topology()?;
     let is_whole = |id: &PartitionId| {
@@ -341,6 +356,7 @@ pub(super) fn stopped_writes(
             .is_some_and(|partition| partition.is_fully_in_sync())
     };
     let throttled = maybe_throttled(readings);
+
     if !stopped
         .iter()
         .all(|id| is_whole(id) && !throttled.contains(&id.topic))
@@ -350,6 +366,7 @@ pub(super) fn stopped_writes(
     {
         return None;
     }
+
     let recently = now.minus(BUSY_WITHIN).max(since);
     let others = readings
         .log_ends
@@ -359,6 +376,7 @@ pub(super) fn stopped_writes(
         .filter(|replica| replica.has_grown_after(recently))
         .map(|replica| replica.id.topic)
         .collect();
+
     let partitions = stopped
         .iter()
         .filter(|id| written.contains(&id.topic))

@@ -41,6 +41,7 @@ pub(super) fn of_high_watermarks(
     let Some(topology) = readings.topology() else {
         return sample;
     };
+
     let is_open = |uncopied: &UncopiedRecords| {
         // With too few replicas in sync, a high watermark stands still although all of them copy
         // (KIP-966).
@@ -51,11 +52,13 @@ pub(super) fn of_high_watermarks(
                 let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
                 partition.leader == Some(uncopied.leader) && min_isr <= Some(partition.isr.len())
             });
+
         let since = uncopied
             .since
             .max(settled_at.get(&uncopied.id).copied().unwrap_or_default());
         may_move && now >= since && now.since(since) < SAMPLED_FOR
     };
+
     let mut open: Vec<UncopiedRecords> = readings.uncopied_records().filter(is_open).collect();
     let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
     open.retain(|uncopied| {
@@ -68,9 +71,11 @@ pub(super) fn of_high_watermarks(
     {
         sample.entry(*leader).or_default().insert(*id);
     }
+
     if !stands_still {
         return sample;
     }
+
     let isr = |id: &PartitionId| {
         topology
             .partitions
@@ -86,11 +91,13 @@ pub(super) fn of_high_watermarks(
             .into_iter()
             .flat_map(|broker| copied_by(broker, now, readings)),
     );
+
     for id in partitions {
         for broker in isr(&id) {
             sample.entry(broker).or_default().insert(id);
         }
     }
+
     sample
 }
 
