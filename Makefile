@@ -108,15 +108,16 @@ bench-sim: release ## measures the simulator (minutes)
 release: ## builds the program without debug checks
 	cargo build --locked --release
 
-dist: ## writes the archive, the Debian package, the container image, the Helm chart and their contents to target/dist
+dist: ## writes the archive, the Debian package, the container image (with Docker), the Helm chart and their contents to target/dist
 	cargo build --locked --profile lto
 	@! ldd $(TARGET)/lto/tanist | grep -vE 'linux-vdso|lib(c|m|gcc_s)\.so|ld-linux' # it needs only the C library
 	packaging/dist.sh $(TARGET)/lto/tanist $(TARGET)/dist
 
-dist-test: dist ## installs and starts all packages, and restarts a trio node by node (needs root)
+dist-test: dist ## installs and starts all packages, restarts a trio node by node, and tests the compose file (needs root)
 	@LLM=off tests/setup/setup.sh demo
 	cargo build --locked --workspace
 	packaging/test.py $(TARGET)/dist $(TARGET)/debug/tanist-lab
+	packaging/test_compose.py $(TARGET)/lto/tanist
 
 clean: ## removes what was built; the cache in ~/.cache/tanist stays
 	cargo clean

@@ -46,9 +46,6 @@ tanist ($version-1) stable; urgency=medium
 END
 cargo deb --quiet --locked --no-build --output "$dist/"
 
-say "container image"
-packaging/image.py "$dist/$name/tanist" "$version" "$dist/$name-oci.tar"
-
 say "Helm chart"
 chart="$(mktemp -d)"
 cp -r packaging/chart "$chart/tanist"
@@ -56,6 +53,14 @@ cp -r config/monitoring "$chart/tanist/files"
 sed -i "s/VERSION/$version/" "$chart/tanist/Chart.yaml"
 tar -C "$chart" --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -czf "$dist/tanist-chart-$version.tgz" tanist
 rm -rf "$chart" "${dist:?}/$name"
+
+if docker info >/dev/null 2>&1; then
+  say "container image"
+  docker build --file packaging/Dockerfile --tag "tanist:$version" --label "org.opencontainers.image.version=$version" .
+  docker save --output "$dist/$name-image.tar" "tanist:$version"
+else
+  say "SKIPPED the container image, because 'docker info' fails: install or start Docker, and run this again"
+fi
 
 (cd "$dist" && sha256sum -- * >SHA256SUMS)
 ls -l "$dist"

@@ -5,7 +5,6 @@ FOLDER contains the packages of `make dist`. LAB is the program tanist-lab, whic
 The script needs root, and installs missing tools from Debian, PyPI and as Go modules.
 """
 
-import http.client
 import json
 import os
 import re
@@ -14,39 +13,21 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
+from testing import PACKAGING, TOOLS, dockerfile_settings, fetch, run, say, wait_for
+
 DIST, LAB = (Path(argument).resolve() for argument in sys.argv[1:])
-TOOLS = Path.home() / ".cache/tanist/packaging"
 HELM = "helm.sh/helm/v4/cmd/helm@v4.3.2"
-PATIENCE = 120
-
-
-def run(*command: object, **options) -> str:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, **options)
-    if done.returncode:
-        sys.exit(f"{' '.join(map(str, command))} failed:\n{done.stdout}{done.stderr}")
-    return done.stdout
-
-
-def say(text: str) -> None:
-    print(f"dist-test: {text}", flush=True)
+# The last three are for test_compose.py.
+DEBIAN_PACKAGES = ("lintian", "debootstrap", "skopeo", "umoci", "iproute2", "python3-yaml", "socat")
 
 
 def only(pattern: str) -> Path:
     found = list(DIST.glob(pattern))
     assert len(found) == 1, f"{pattern} gives {found}"
     return found[0]
-
-
-def wait_for(what: str, ready) -> None:
-    end = time.monotonic() + PATIENCE
-    while not ready():
-        if end < time.monotonic():
-            sys.exit(f"{what} has not happened within {PATIENCE} s")
-        time.sleep(0.2)
 
 
 def free_port() -> int:
@@ -63,17 +44,6 @@ def running(*command: object, **options):
     finally:
         process.terminate()
         process.wait()
-
-
-def fetch(server: str, path: str, **headers: str) -> tuple[int, str]:
-    """Returns the status, and the headers with the body. Follows no redirect. Without an answer, the status is 0."""
-    try:
-        connection = http.client.HTTPConnection(server, timeout=5)
-        connection.request("GET", path, headers=headers)
-        answer = connection.getresponse()
-        return answer.status, f"{answer.headers}{answer.read().decode()}"
-    except OSError:
-        return 0, ""
 
 
 def create_certificates(tanist: list, folder: str) -> None:
@@ -136,24 +106,33 @@ def check_debian_package(work: Path) -> None:
     run("chroot", root, "dpkg", "--purge", "tanist")
 
 
-def check_image(work: Path) -> None:
-    layout, bundle = work / "layout", work / "bundle"
-    layout.mkdir()
-    run("tar", "-xf", only("*-oci.tar"), "-C", layout)
-    index = json.loads((layout / "index.json").read_text())
-    tag = index["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
-    run("umoci", "unpack", "--image", f"{layout}:{tag}", bundle)
-    starts("container image", bundle / "rootfs", "65532:65532")
+def unpack_image(work: Path, program: Path) -> tuple[Path, dict]:
+    """Returns the folder with the files of the image, and its configuration."""
+    bundle = work / "bundle"
+    if not any(DIST.glob("*-image.tar")):
+        say("SKIPPED the built image, because `make dist` wrote none; testing the Dockerfile's files and settings")
+        run(PACKAGING / "image-root.sh", program, bundle / "rootfs")
+        return bundle / "rootfs", dockerfile_settings()
+
+    layout = f"{work}/layout:tanist"
+    run("skopeo", "copy", f"docker-archive:{only('*-image.tar')}", f"oci:{layout}")
+    run("umoci", "unpack", "--image", layout, bundle)
+    return bundle / "rootfs", json.loads(run("skopeo", "inspect", "--config", f"oci:{layout}"))["config"]
+
+
+def check_image(work: Path, program: Path) -> None:
+    root, image = unpack_image(work, program)
+    starts("container image", root, image["User"])
     description = work / "kafka/lab.json"
     with running(LAB, "up", "--brokers", 1, "--combined", "--dir", description.parent, stdout=subprocess.DEVNULL):
         wait_for("the start of Kafka", description.exists)
-        check_watch(bundle, json.loads(description.read_text())["brokers"][0]["listeners"]["tanist1"])
+        check_watch(root, image, json.loads(description.read_text())["brokers"][0]["listeners"]["tanist1"])
 
 
-def check_watch(bundle: Path, broker: str) -> None:
+def check_watch(root: Path, image: dict, broker: str) -> None:
     """Starts the image without a command, as a compose file that was written for kafka-ui does."""
-    process, port = json.loads((bundle / "config.json").read_text())["process"], free_port()
-    variables = dict(variable.split("=", 1) for variable in process["env"]) | {
+    port = free_port()
+    variables = dict(variable.split("=", 1) for variable in image["Env"]) | {
         "KAFKA_CLUSTERS_0_NAME": "shop",
         "KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS": broker,
         "KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL": "PLAINTEXT",
@@ -161,8 +140,8 @@ def check_watch(bundle: Path, broker: str) -> None:
     }
     # Behind a published port, visitors come from an address of the network.
     host = next((address for address in run("hostname", "-I").split() if "." in address), "127.0.0.2")
-    server, log, root = f"{host}:{port}", bundle / "log", bundle / "rootfs"
-    command = [shutil.which("chroot"), "--userspec=65532:65532", root, *process["args"]]
+    server, log = f"{host}:{port}", root.parent / "log"
+    command = [shutil.which("chroot"), f"--userspec={image['User']}", root, *image["Entrypoint"], *image["Cmd"]]
     with running(*command, env=variables, stdout=log.open("w")) as watch:
         wait_for("the start of `tanist watch`", lambda: fetch(server, "/livez")[0] == 200)
         token = re.search(rf"http://localhost:{port}/sign-in\?token=(\S+)", log.read_text())[1]
@@ -266,8 +245,12 @@ def check_rolling_restart(work: Path, program: Path) -> None:
     say(f"a trio keeps its majority and all {len(after)} records during a rolling restart")
 
 
+def is_installed(package: str) -> bool:
+    return "ok installed" in subprocess.run(["dpkg", "--status", package], capture_output=True, text=True).stdout
+
+
 def main() -> None:
-    missing = [tool for tool in ("lintian", "debootstrap", "umoci") if not shutil.which(tool)]
+    missing = [package for package in DEBIAN_PACKAGES if not is_installed(package)]
     if missing:
         say(f"installing {', '.join(missing)}")
         run("apt-get", "update", "-qq")
@@ -275,8 +258,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="tanist-dist-") as folder:
         work = Path(folder)
         check_archive(work)
-        check_image(work)
-        check_rolling_restart(work, next(work.glob("tanist-*/tanist")))
+        program = next(work.glob("tanist-*/tanist"))
+        check_image(work, program)
+        check_rolling_restart(work, program)
         check_chart(work)
         check_debian_package(work)
 

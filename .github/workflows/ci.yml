@@ -33,6 +33,15 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: make test
 
+  # The tests need Linux. This job shows that the README's first command works on a Mac.
+  macos:
+    runs-on: macos-14
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo run --locked -- demo
+
   dist:
     if: startsWith(github.ref, 'refs/tags/')
     needs: test
@@ -48,4 +57,34 @@ jobs:
         with:
           name: tanist-${{ github.ref_name }}
           path: target/dist/
+          if-no-files-found: error
+
+  # The job "dist" skips the image, because its container has no Docker.
+  image:
+    if: startsWith(github.ref, 'refs/tags/')
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - name: Build the image
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          file="tanist-$version-$(uname -m)-linux-image.tar"
+          docker build --file packaging/Dockerfile --tag "tanist:$version" --tag tanist:compose \
+            --label "org.opencontainers.image.version=$version" .
+          docker save --output "$file" "tanist:$version"
+          sha256sum "$file" >"$file.sha256"
+      - name: Start the compose file, and wait for its page
+        working-directory: packaging
+        timeout-minutes: 10
+        run: |
+          docker compose up --detach --no-build
+          until curl --silent http://localhost:7403 | grep --quiet /brokers/b3; do sleep 2; done
+      - if: failure()
+        run: docker compose --file packaging/compose.yaml logs --tail 50
+      - uses: actions/upload-artifact@v4
+        with:
+          name: tanist-${{ github.ref_name }}-image
+          path: tanist-*-image.tar*
           if-no-files-found: error
